@@ -5,7 +5,7 @@
 import { spawn, spawnSync } from 'node:child_process'
 import { delimiter, join } from 'node:path'
 import { killGroup } from './harness/processes.ts'
-import type { Sizes, Suite, Timeline } from './harness/suite.ts'
+import { usesNamespaces, type Sizes, type Suite, type Timeline } from './harness/suite.ts'
 import { suites } from './suites.ts'
 import { isWindows } from '../src/user-io/platform.ts'
 
@@ -50,22 +50,21 @@ const unshare = [
 const env = { ...process.env, PATH: [process.env['PATH'], '/usr/sbin', '/sbin'].join(delimiter) }
 
 /** Returns why this machine cannot run the suite, or undefined if it can. */
-export function reasonToSkip({ network, needs = [] }: Suite): string | undefined {
-  if (network !== 'namespaces') return undefined
+export function reasonToSkip(suite: Suite): string | undefined {
+  if (!usesNamespaces(suite)) return undefined
   if (!succeeds([...unshare, 'ip', 'link', 'add', 'switch', 'type', 'bridge'])) {
     return 'it needs Linux network namespaces: unshare, ip, and root or user namespaces'
   }
 
   const isMissing = (command: string): boolean =>
     !succeeds(['sh', '-c', 'command -v "$0"', command])
-  const missing = ['openssl', ...needs].filter(isMissing)
+  const missing = ['openssl', ...(suite.needs ?? [])].filter(isMissing)
   return missing.length > 0 ? `it needs ${missing.join(' and ')}` : undefined
 }
 
 export async function runJob(job: Job, onEvent: (event: JobEvent) => void): Promise<JobOutcome> {
   const node = [process.execPath, '--import', 'tsx', join(import.meta.dirname, 'runner.ts')]
-  const [command, ...args] =
-    suites[job.suite]!.network === 'namespaces' ? [...unshare, ...node] : node
+  const [command, ...args] = usesNamespaces(suites[job.suite]!) ? [...unshare, ...node] : node
   const runner = spawn(command!, args, {
     stdio: ['ignore', process.stderr, process.stderr, 'ipc'],
     detached: !isWindows(),

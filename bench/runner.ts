@@ -4,7 +4,7 @@
  */
 import { inspect } from 'node:util'
 import { prepareNamespaces } from './harness/namespace-host.ts'
-import { MeasurementError, type Row } from './harness/suite.ts'
+import { MeasurementError, usesNamespaces, type Row } from './harness/suite.ts'
 import type { Job, JobEvent, JobOutcome } from './job.ts'
 import { products } from './products.ts'
 import { suites } from './suites.ts'
@@ -40,7 +40,7 @@ function beginRow(row: string): Row {
 
 async function run(job: Job): Promise<void> {
   const suite = suites[job.suite]!
-  if (suite.network === 'namespaces') prepareNamespaces()
+  if (usesNamespaces(suite)) prepareNamespaces()
 
   await suite.run({
     lampfield: job.lampfield,

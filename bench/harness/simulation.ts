@@ -14,7 +14,10 @@ const timeoutMs = 120_000
 const resolutionMs = 0.5
 const states = ['INUSE', 'RINGING', 'BUSY'] as const
 
-export const lossModelNote =
+/** The options that every simulated suite uses. */
+export const simulationFlags = ['keys', 'loss', 'latency', 'seed'] as const
+
+const lossModelNote =
   'A lost gossip message is repaired by anti-entropy, whereas TCP would retransmit it'
 
 /** The parameters of one simulation, which yields one point on a plotted curve. */
@@ -34,10 +37,20 @@ export function scenarioOf({ nodes, keys = 10, lossPercent }: Sizes): Scenario {
   return { nodes: nodes?.[0] ?? 10, keys, lossPercent: lossPercent?.[0] ?? 0 }
 }
 
-export function describeNetwork(sizes: Sizes): string {
+/** Describes the simulated network. With `variesLoss`, the rows state the rate of loss. */
+export function describeNetwork(sizes: Sizes, { variesLoss = false } = {}): string {
   const { lossPercent } = scenarioOf(sizes)
-  if (lossPercent === 0) return `A message takes 0.2 to 2.2 ms. Seed ${sizes.seed}`
-  return `${lossPercent} % of the messages are lost. ${lossModelNote}. Seed ${sizes.seed}`
+  const sentences = [
+    sizes.latencyMs === undefined
+      ? 'A message takes 0.2 to 2.2 ms'
+      : `A round trip takes ${sizes.latencyMs} ms`,
+  ]
+
+  if (variesLoss) sentences.push(lossModelNote)
+  else if (lossPercent > 0) {
+    sentences.push(`${lossPercent} % of the messages are lost`, lossModelNote)
+  }
+  return [...sentences, `Seed ${sizes.seed}`].join('. ')
 }
 
 /** The traffic that a node received during a measurement. */
@@ -54,6 +67,17 @@ interface Traffic {
 export const supportsFaithful = ({ hub }: VirtualCluster): boolean =>
   Object.hasOwn(hub, 'isFaithful')
 
+/**
+ * Adds servers that each have a site of their own. A packet crosses the WAN links of both sites.
+ * Multicast crosses none, so each server has the previous one as a peer.
+ */
+async function addSites(cluster: VirtualCluster, nodes: number, latencyMs: number): Promise<void> {
+  for (const index of range(nodes)) {
+    cluster.hub.line([`server${index + 1}`], { roundTripMs: latencyMs / 2 })
+    await cluster.add(1, { peers: index === 0 ? [] : [`server${index}`] })
+  }
+}
+
 export class Simulation {
   /** The most recently written value of each key, which all nodes must converge to. */
   readonly #writtenValues = new Map<string, string>()
@@ -64,7 +88,11 @@ export class Simulation {
     const cluster = new library.VirtualCluster({ seed: bench.sizes.seed })
     if (supportsFaithful(cluster)) cluster.hub.isFaithful = true
 
-    const servers = await cluster.add(nodes)
+    const { latencyMs } = bench.sizes
+    if (latencyMs === undefined) await cluster.add(nodes)
+    else await addSites(cluster, nodes, latencyMs)
+
+    const { servers } = cluster
     for (const [a, server] of servers.entries()) {
       const unreachable = servers.filter((_, b) => b < a && !canConnect(a, b))
       for (const other of unreachable) cluster.hub.cut(server.name, other.name)

@@ -14,6 +14,8 @@ export interface Sizes {
   readonly keys?: number
   readonly lossPercent?: readonly number[]
   readonly partitionSeconds?: readonly number[]
+  /** The round trip between any two simulated nodes. By default they share a LAN. */
+  readonly latencyMs?: number
   readonly seed: number
   readonly heartbeatMs: number
   /**
@@ -28,6 +30,18 @@ export interface Sizes {
   readonly isPublished?: boolean
 }
 
+/** The command-line options that set `Sizes`. */
+export const sizeFlags = [
+  'nodes',
+  'keys',
+  'loss',
+  'latency',
+  'partition',
+  'seed',
+  'heartbeat',
+] as const
+export type SizeFlag = (typeof sizeFlags)[number]
+
 /** The largest number of entries that a cluster supports, according to the manual. */
 export const maxEntries = 100_000
 
@@ -39,7 +53,11 @@ export function canHoldKeys(nodes: number, { keys = 0 }: Sizes): boolean {
   return nodes * keys <= maxEntries
 }
 
-export type NetworkKind = 'simulated' | 'loopback' | 'namespaces'
+export type NetworkKind = 'simulated' | 'emulated' | 'loopback' | 'namespaces'
+
+/** Emulated hosts need namespaces for the real nodes that calibrate them. */
+export const usesNamespaces = ({ network }: Suite): boolean =>
+  network === 'namespaces' || network === 'emulated'
 
 export interface Suite {
   /** The question that the suite answers, in one line, for `--list` and README.md. */
@@ -67,8 +85,8 @@ export interface Suite {
    * its x value, as in "8 nodes".
    */
   readonly axis?: Axis
-  /** The size option whose values are the columns of a suite that has no `plan`. */
-  readonly columnsFlag?: 'partition'
+  /** The size options that the suite uses. An option that no chosen suite uses is refused. */
+  readonly flags?: readonly SizeFlag[]
   /**
    * Returns the rows that the suite will produce, so that they can be printed one by one as they
    * complete. Only suites whose rows can be set on the command line implement this.

@@ -31,8 +31,8 @@ function renderSection(result: SuiteResult): string {
     ? []
     : [renderTable(result), `<figure>${renderPlot(result)}</figure>`]
   return [
-    element('h2', result.name),
-    element('p', `${result.title}.`),
+    element('h2', result.suite.question),
+    element('p', `Suite ${result.name}. ${result.title}.`),
     ...figures,
     ...result.footnotes.map((message) => element('p', message)),
   ].join('\n')

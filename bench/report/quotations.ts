@@ -3,6 +3,7 @@
  * measurements.md, so the documents cannot disagree with those tables.
  */
 import { limitMs, partitionMs } from '../suites/asterisk/recovery.ts'
+import { costColumns } from '../suites/cost/scale.ts'
 import { readSection } from './sections.ts'
 import { formatFigure, formatCapped } from './statistics.ts'
 import { readSummary, type TableCell } from './table.ts'
@@ -24,7 +25,7 @@ export const quotations: readonly Quotation[] = [
   { file: 'README.md', section: 'bench', quote: formatConvergence },
   { file: 'README.md', section: 'recovery', quote: formatRecovery },
   { file: 'bench/README.md', section: 'bench', quote: formatFindings },
-  { file: 'src/manual/limits.md', section: 'bench', quote: formatExtrapolation },
+  { file: 'src/manual/limits.md', section: 'bench', quote: formatLargeClusters },
 ]
 
 const daemon = 'Lampfield daemon'
@@ -40,13 +41,7 @@ function formatConvergence(tables: string): string {
     rows.map((row) => [row, ...cellsOf(row)]),
   )
   const cores = readSection(tables, 'real')?.match(/(\d+)\scores,/)?.[1]
-  const start = readFigure(
-    tables,
-    'startup',
-    'the package, as installed',
-    'the node has started (ms)',
-  )
-  return `Its first table is the time until all nodes agree. These are the medians for ${releaseOf(tables, 'real')}, with one process per node on a machine with ${cores} cores:\n\n${table}\n\nThese nodes load a bundle. With the npm package, \`node app.js\` has started a node after ${describeTime(start)}.`
+  return `Its first table is the time until all nodes agree. These are the medians for ${releaseOf(tables, 'real')}, with one process per node on a machine with ${cores} cores:\n\n${table}\n\n${formatLargestCluster(tables)}`
 }
 
 function formatRecovery(tables: string): string {
@@ -71,19 +66,7 @@ function formatRecovery(tables: string): string {
     [...rows, corosyncRow],
   )
   const version = versionOf(tables, 'recovery', 'Asterisk')
-  return `The median time for which a remote lamp stays wrong, on two real servers with Asterisk ${version} and ${releaseOf(tables, 'recovery')}:\n\n${table}\n\n${formatStorms(tables)}`
-}
-
-/** Quotes the ranges, because the median of so noisy a figure would suggest too much precision. */
-function formatStorms(tables: string): string {
-  const rangeOf = (row: string): string => {
-    const cell = readFigure(tables, 'storms', row, 'behind after 10 s of 1,000 changes/s (ms)')
-    const later = readFigure(tables, 'storms', row, 'behind after a further 10 s (ms)')
-    const ends = [Math.min(cell.low, later.low), Math.max(cell.high, later.high)]
-    return withSampleNote(`${ends.map(formatFigure).join(' to ')} ms`, cell)
-  }
-
-  return `At [1,000 changes a second](bench/measurements.md#storms), with a core for each server, lamps are ${rangeOf('through Lampfield')} behind, against ${rangeOf('Asterisk directly')} with SIP publication.`
+  return `The median time for which a remote lamp stays wrong, with ${releaseOf(tables, 'recovery')} and two servers with Asterisk ${version}, in network namespaces of one machine:\n\n${table}`
 }
 
 /** Reads the version of a product from the text below a suite's table. */
@@ -140,35 +123,35 @@ function formatFindings(tables: string): string {
   ].join('\n')
 }
 
-/**
- * Builds a table that extrapolates the measured costs of one node to larger clusters. These costs
- * grow linearly with the number of nodes in a full mesh, which Lampfield uses for up to 200 nodes.
- */
-function formatExtrapolation(tables: string): string {
-  const pairMs = readFigure(
-    tables,
-    'connection',
-    'each later one',
-    'processor time at both ends (ms)',
-  )
-  const changeMicroseconds = readFigure(tables, 'scale', '16 nodes', 'processor for a change (µs)')
-  const changeBytes = readFigure(tables, 'scale', '16 nodes', 'sent for a change (bytes)')
+/** Returns the rows of `fleet` whose emulation has got as far as its last column. */
+function emulatedRowsOf(tables: string): string[] {
+  const section = readSection(tables, 'fleet') ?? ''
+  const rows = section.match(/(?<=^\| )\d+ nodes(?= +\|)/gm) ?? []
+  const complete = rows.filter((row) => readSummary(section, row, 'a node joins (ms)'))
+  if (complete.length === 0) throw new MissingFigureError('the table of fleet has no complete row')
+  return complete.toSorted((a, b) => Number.parseInt(a) - Number.parseInt(b))
+}
 
-  const sizes = [50, 100, 200]
-  const rowOf = (name: string, cell: TableCell, toRowUnit: number): string[] => [
-    withSampleNote(name, cell),
-    ...sizes.map((nodes) => formatFigure(nodes * cell.median * toRowUnit)),
-  ]
+function formatLargestCluster(tables: string): string {
+  const row = emulatedRowsOf(tables).at(-1)!
+  const timeOf = (column: string): string => describeTime(readFigure(tables, 'fleet', row, column))
+  return `On [emulated hosts](bench/measurements.md#large-clusters) with a processor each, ${row} agree ${timeOf('single change (ms)')} after a change and ${timeOf('after a crash (ms)')} after a crash.`
+}
+
+function formatLargeClusters(tables: string): string {
+  const rows = emulatedRowsOf(tables)
+  const lineOf = (name: string, column: string): string[] => {
+    const cells = rows.map((row) => readFigure(tables, 'fleet', row, column))
+    return [withSampleNote(name, cells[0]!), ...cells.map(({ median }) => formatFigure(median))]
+  }
+
   return tableOf(
-    ['cost of one node, extrapolated', ...sizes.map((nodes) => `${formatFigure(nodes)} nodes`)],
+    ['', ...rows],
     [
-      rowOf(
-        'CPU for one change a second on every server, in % of a core',
-        changeMicroseconds,
-        100 / 1e6,
-      ),
-      rowOf('traffic for these changes, in Mbit/s', changeBytes, 8 / 1e6),
-      rowOf('CPU time for the handshakes after a start, in seconds', pairMs, 1 / 2 / 1000),
+      lineOf('all start and connect, in seconds', costColumns.start),
+      lineOf('a change reaches all, in ms', 'single change (ms)'),
+      lineOf('CPU of each node for a change, in µs', costColumns.changeCpu),
+      lineOf('CPU of an idle node, in % of a core', costColumns.idleCpu),
     ],
   )
 }

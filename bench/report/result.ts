@@ -6,6 +6,7 @@ import { oneSampleNote, summarise } from './statistics.ts'
 
 const networkTitles: Readonly<Record<NetworkKind, string>> = {
   simulated: 'Simulated clock and network',
+  emulated: 'Emulated hosts in one process',
   loopback: 'Real nodes on loopback',
   namespaces: 'Real, in network namespaces',
 }

@@ -22,9 +22,9 @@ export class Terminal {
     this.output.write(`${text}\n`)
   }
 
-  printTitle({ title }: SuiteResult): void {
+  printTitle({ suite, title }: SuiteResult): void {
     this.#lastHeader = ''
-    this.print(`\n${title}.\n`)
+    this.print(`\n${suite.question}\n${title}.\n`)
   }
 
   /**

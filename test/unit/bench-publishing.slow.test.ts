@@ -5,6 +5,7 @@ import { quotations } from '../../bench/report/quotations.ts'
 import { SuiteResult } from '../../bench/report/result.ts'
 import { readSection } from '../../bench/report/sections.ts'
 import { suites } from '../../bench/suites.ts'
+import { costColumns } from '../../bench/suites/cost/scale.ts'
 import { read } from '../support/manual-pages.ts'
 
 /** Returns measurements.md after a run of a suite in which every cell got the same samples. */
@@ -49,12 +50,12 @@ describe('a figure that rests on one sample', () => {
       line: /.*an idle daemon.*/,
     },
     {
-      suite: 'scale',
-      rows: ['16 nodes'],
-      measures: ['processor for a change (µs)', 'sent for a change (bytes)'],
+      suite: 'fleet',
+      rows: ['25 nodes'],
+      measures: [...Object.values(costColumns), 'single change (ms)', 'a node joins (ms)'],
       file: 'src/manual/limits.md',
       section: 'bench',
-      line: /.*traffic for.*/,
+      line: /.*for a change.*/,
     },
   ]
 
@@ -79,7 +80,7 @@ describe('the row of res_corosync', () => {
     const comparison = quote(tables, 'README.md', 'recovery')
 
     expect(readSection(tables, 'res_corosync')).toBe(readSection(read(tablesFile), 'res_corosync'))
-    expect(comparison).toContain('with Asterisk 99.1 and Lampfield 9.9.9')
+    expect(comparison).toContain('with Lampfield 9.9.9 and two servers with Asterisk 99.1')
     expect(comparison).toMatch(/^\| res_corosync \(Asterisk (?!99)[\d.]+\) \| (?!70 ms)/m)
   })
 

@@ -8,6 +8,7 @@ import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { batchChanges } from '../../bench/products/product.ts'
 import { publishedSuites } from '../../bench/suites.ts'
+import { real } from '../../bench/suites/convergence/real.ts'
 import { countDifferingKeys } from '../../bench/suites/recovery/healing.ts'
 import { renderPlot } from '../../bench/report/plots.ts'
 import { tablesFile, withResult } from '../../bench/report/publish.ts'
@@ -79,12 +80,13 @@ describe('npm run bench', () => {
     await until(() => run.code !== undefined, 240_000)
     expect(run).toMatchObject({
       code: 0,
-      err: expect.stringMatching(/Real nodes[^]*step 1 of 11 [^]*Simulated[^]*step 11 of 11 /),
+      err: expect.stringMatching(/Real nodes[^]*step 1 of 12 [^]*Simulated[^]*step 12 of 12 /),
     })
     expect(run.err).toContain(`Lampfield ${version}, revision `)
     const { suites } = JSON.parse(run.out) as BenchOutput
     expect(Object.fromEntries(suites.map((suite) => [suite.name, rowNamesOf(suite)]))).toEqual({
       real: ['2 nodes', '3 nodes'],
+      healing: ['a partition'],
       discovery: [],
       convergence: ['2 nodes', '3 nodes'],
       relays: ['0 relays', '1 relay', '3 relays', '5 relays'],
@@ -99,7 +101,8 @@ describe('npm run bench', () => {
       'a node joins (ms)',
     ])
     expect(Math.min(...suites.flatMap(samplesOf))).toBeGreaterThan(0)
-    expect(readHtmlReport().match(/<figure>/g)).toHaveLength(5)
+    expect(readHtmlReport().match(/<figure>/g)).toHaveLength(6)
+    expect(readHtmlReport()).toContain(`<h2>${real.question}</h2>`)
   })
 
   test.for(atFullLevel('--only real'))(
@@ -108,12 +111,13 @@ describe('npm run bench', () => {
       const run = startBench(`${selection} --nodes 2 --keys 5`)
       await until(() => run.code !== undefined, 240_000)
 
-      const real = (JSON.parse(run.out) as BenchOutput).suites[0]!
-      expect(Object.keys(real.figures).slice(3)).toEqual([
+      const result = (JSON.parse(run.out) as BenchOutput).suites[0]!
+      expect(result.figures['after a partition (ms)']!['2 nodes']).toHaveLength(20)
+      expect(Object.keys(result.figures).slice(3)).toEqual([
         'after a crash (ms)',
         'a node joins (ms)',
       ])
-      expect(Math.min(...samplesOf(real))).toBeGreaterThan(0)
+      expect(Math.min(...samplesOf(result))).toBeGreaterThan(0)
     },
   )
 
@@ -152,6 +156,44 @@ describe('npm run bench', () => {
     const rows = read('bench/README.md').matchAll(/\| `([\w-]+)` +\| ([^|]+\?)/g)
     const documented = [...rows].map(([, name, question]) => `${name} ${question}`)
     expect(documented.toSorted()).toEqual(listed.toSorted())
+  })
+
+  test('gives simulated nodes the round trip of --latency', async () => {
+    const run = startBench('--only convergence --nodes 3 --latency 80')
+    await until(() => run.code !== undefined, 240_000)
+
+    const { figures } = (JSON.parse(run.out) as BenchOutput).suites[0]!
+    expect(figures['time to converge (ms)']!['3 nodes']).toEqual(
+      Array(5).fill(expect.closeTo(40, -0.5)),
+    )
+  })
+
+  fullTest('gives each round the next seed', async () => {
+    const measure = async (args: string): Promise<number[]> => {
+      const run = startBench(`--only loss --nodes 3 --loss 20 ${args}`)
+      await until(() => run.code !== undefined, 240_000)
+      return (JSON.parse(run.out) as BenchOutput).suites[0]!.figures['time to converge (ms)']![
+        '20 % loss'
+      ]!
+    }
+
+    const second = await measure('--seed 8')
+    const both = await measure('--seed 7 --rounds 2')
+    expect(both.slice(second.length)).toEqual(second)
+    expect(both.slice(0, second.length)).not.toEqual(second)
+  })
+
+  test.for([
+    ['--only real --loss 20', '--loss: it applies to convergence, relays, loss, cuts, tcp-loss'],
+    ...atFullLevel(
+      ['--heartbeat 200', '--heartbeat: it applies to cost'],
+      ['--only loss --partition 30', '--partition: it applies to cuts, outages'],
+      ['--only real --product corosync', '--product: it applies to versus, headline, scale'],
+    ),
+  ])('refuses %s, which no chosen suite uses', async ([args, message]) => {
+    const run = startBench(args)
+    await until(() => run.code !== undefined)
+    expect(run).toMatchObject({ code: 2, err: `no chosen suite uses ${message}\n` })
   })
 
   test('refuses a bad size in one line', async () => {

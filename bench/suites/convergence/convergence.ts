@@ -1,4 +1,9 @@
-import { describeNetwork, scenarioOf, Simulation } from '../../harness/simulation.ts'
+import {
+  describeNetwork,
+  scenarioOf,
+  Simulation,
+  simulationFlags,
+} from '../../harness/simulation.ts'
 import {
   byClusterSize,
   formatCount,
@@ -19,12 +24,16 @@ export const convergence: Suite = {
   title: (sizes) =>
     `What one node receives until the cluster has converged, after each node has changed ${formatCount(scenarioOf(sizes).keys, 'key')} at the same moment. ${describeNetwork(sizes)}`,
   network: 'simulated',
+  flags: ['nodes', ...simulationFlags],
   axis: { label: 'simulated nodes', scale: 'linear' },
   ...byClusterSize(nodeCountsOf, measureTraffic),
 }
 
 async function measureTraffic(bench: Bench, row: Row, nodes: number): Promise<void> {
   const simulation = await Simulation.start(bench, { ...scenarioOf(bench.sizes), nodes })
+
+  // On a LAN without loss, the time would merely equal the simulated delay of one message.
+  const reportsTime = simulation.scenario.lossPercent > 0 || bench.sizes.latencyMs !== undefined
 
   // Leave the first round unmeasured, because creating keys takes more bytes than changing them.
   simulation.writeRound(0)
@@ -35,9 +44,7 @@ async function measureTraffic(bench: Bench, row: Row, nodes: number): Promise<vo
     simulation.writeRound(round + 1)
     const { bytes, messages } = await simulation.trafficDuring(async () => {
       const elapsedMs = await simulation.converge()
-      // Report the time only with packet loss. Without loss, it would merely equal the simulated
-      // delay of one message.
-      if (simulation.scenario.lossPercent > 0) row.add('time to converge (ms)', elapsedMs)
+      if (reportsTime) row.add('time to converge (ms)', elapsedMs)
     })
 
     if (!Number.isNaN(messages)) row.add('received by each node (messages)', messages)

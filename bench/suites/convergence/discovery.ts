@@ -15,6 +15,7 @@ export const discovery: Suite = {
   title:
     'The last node of a cluster starts without any address, and finds the others by mDNS. Times are from its start',
   network: 'namespaces',
+  flags: ['nodes'],
   axis: { label: 'nodes', scale: 'log' },
   ...byClusterSize(nodeCountsOf, measureCluster),
 }

@@ -2,7 +2,12 @@ import { availableParallelism } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster, settleMs } from '../../harness/cluster.ts'
 import { LoopbackHost } from '../../harness/loopback-host.ts'
-import { assertFitsMachine, timeRound, timeSingleChanges } from '../../harness/measures.ts'
+import {
+  assertFitsMachine,
+  timerCycleMs,
+  timeRound,
+  timeSingleChanges,
+} from '../../harness/measures.ts'
 import { range } from '../../harness/numbers.ts'
 import {
   byClusterSize,
@@ -21,10 +26,10 @@ const defaultKeys = 100
  */
 const quickNodesPerCore = 4
 /**
- * The longest interval at which any release retries a lost member at first. The time to heal depends
- * on where in this interval a partition ends, so the samples vary the partition's duration.
+ * The shortest partition. The time to heal depends on where a partition ends between two attempts
+ * to reconnect, so the samples spread their durations evenly over a further cycle of the timers.
  */
-const redialIntervalMs = 1000
+const minPartitionMs = 500
 
 function nodeCountsOf(sizes: Sizes): readonly number[] {
   const { nodes, isQuick, isPublished } = sizes
@@ -39,6 +44,7 @@ export const real: Suite = {
   title: ({ keys = defaultKeys }) =>
     `Time to converge. Each node is a process with ${formatCount(keys, 'key')}, and all share the ${formatCount(cores, 'core')} of this machine`,
   network: 'loopback',
+  flags: ['nodes', 'keys'],
   axis: { label: `nodes sharing ${formatCount(cores, 'core')}`, scale: 'log' },
   ...byClusterSize(nodeCountsOf, measureCluster),
 }
@@ -61,10 +67,11 @@ async function measureCluster(bench: Bench, row: Row, count: number): Promise<vo
     row.add('burst (ms)', await timeRound(cluster, round, keys))
   }
 
-  const partitions = isQuick ? 2 : 3
+  const partitions = isQuick ? 2 : 20
+  const spreadMs = isQuick ? timerCycleMs / 2 : timerCycleMs
   for (const index of range(partitions)) {
     round += 1
-    const durationMs = redialIntervalMs * (0.5 + (index + Math.random()) / partitions)
+    const durationMs = minPartitionMs + (spreadMs * (index + Math.random())) / partitions
     row.add('after a partition (ms)', await timeHealing(cluster, round, keys, durationMs))
     await cluster.untilFullMesh()
   }

@@ -1,4 +1,9 @@
-import { describeNetwork, scenarioOf, Simulation } from '../../harness/simulation.ts'
+import {
+  describeNetwork,
+  scenarioOf,
+  Simulation,
+  simulationFlags,
+} from '../../harness/simulation.ts'
 import { canHoldKeys, formatCount, type Sizes, type Suite } from '../../harness/suite.ts'
 
 /**
@@ -25,6 +30,7 @@ export const relays: Suite = {
   title: (sizes) =>
     `Sites of ${nodesPerSite} nodes form a chain, and only adjacent sites can connect. Each node changes ${formatCount(scenarioOf(sizes).keys, 'key')} at the same moment. ${describeNetwork(sizes)}`,
   network: 'simulated',
+  flags: simulationFlags,
   axis: { label: 'relays between the ends of the chain', scale: 'linear' },
   plan: (sizes) => ({
     rows: relayCountsOf(sizes).map((count) => formatCount(count, 'relay')),

@@ -49,6 +49,7 @@ export const cost: Suite = {
   title: ({ keys = defaultKeys, heartbeatMs }) =>
     `Nodes start one after the other, up to ${nodesPerProcess} in a process, with a heartbeat of ${heartbeatMs / 1000} s. In a burst each changes ${formatCount(keys, 'key')}. Costs are for one node, and those of a change are without the idle ones`,
   network: 'namespaces',
+  flags: ['nodes', 'keys', 'heartbeat'],
   axis: { label: 'nodes', scale: 'linear' },
   plan: (sizes) => planOfClusters(layoutsOf(sizes).map(({ nodes }) => nodes)),
 

@@ -26,6 +26,14 @@ const warmUpMs = 8000
 const idle = { samples: 5, eachMs: 2000 }
 const changes = { warmUps: 200, measured: 100 }
 
+/** The columns that the suite `fleet` has too. */
+export const costColumns = {
+  start: 'start until all are connected (s)',
+  startCpu: 'processor time for the start (s)',
+  idleCpu: 'idle: processor (% of a core)',
+  changeCpu: 'processor for a change (µs)',
+} as const
+
 function nodeCountsOf({ nodes, isPublished }: Sizes): readonly number[] {
   if (nodes !== undefined && Math.max(...nodes) <= maxProcesses) return nodes
   return isPublished ? [16] : [1, 3, 16, maxProcesses]
@@ -41,6 +49,7 @@ export const scale: Suite = {
   title:
     'Processes start at the same moment on this machine, each with the addresses of those before it. Costs are for one node',
   network: 'namespaces',
+  flags: ['nodes', 'keys'],
   products,
 
   plan(sizes) {
@@ -53,6 +62,11 @@ export const scale: Suite = {
     // Fall back to Lampfield if `--product` names only products that belong to other suites.
     const productNames = bench.products.size > 0 ? [...bench.products.keys()] : ['Lampfield']
 
+    const { nodes = [] } = bench.sizes
+    if (nodes.some((count) => count > maxProcesses)) {
+      bench.leaveOut('the sizes in --nodes', `this suite runs at most ${maxProcesses} nodes`)
+    }
+
     for (const count of nodeCountsOf(bench.sizes)) {
       for (const product of productNames) {
         const row = bench.beginRow(rowName(count, product))
@@ -62,9 +76,9 @@ export const scale: Suite = {
   },
 }
 
-async function measureCluster(
+export async function measureCluster(
   bench: Bench,
-  row: Row,
+  row: Pick<Row, 'add'>,
   product: string,
   count: number,
 ): Promise<void> {
@@ -73,8 +87,8 @@ async function measureCluster(
   const startedAt = now()
   await Promise.all(cluster.hosts.map((host) => cluster.join(host)))
   await cluster.untilFullMesh()
-  row.add('start until all are connected (s)', (now() - startedAt) / 1000)
-  row.add('processor time for the start (s)', (await cluster.total('cpuMs')) / count / 1000)
+  row.add(costColumns.start, (now() - startedAt) / 1000)
+  row.add(costColumns.startCpu, (await cluster.total('cpuMs')) / count / 1000)
 
   await sleep(warmUpMs)
   const idleSamples = await collectSamples(
@@ -84,7 +98,7 @@ async function measureCluster(
     },
   )
   for (const { cpuMs, bytes, elapsedMs } of idleSamples) {
-    row.add('idle: processor (% of a core)', (100 * cpuMs) / elapsedMs)
+    row.add(costColumns.idleCpu, (100 * cpuMs) / elapsedMs)
     row.add('idle: sent (kbit/s)', (8 * bytes) / elapsedMs)
   }
   if (product !== 'Lampfield' || count === 1) return
@@ -113,7 +127,11 @@ async function measureCluster(
  * Measures the CPU time and traffic per change. Each change waits for the previous one to arrive,
  * so that changes are not batched into one message.
  */
-async function measureChanges(cluster: Cluster, row: Row, idleUsage: ResourceUsage): Promise<void> {
+async function measureChanges(
+  cluster: Cluster,
+  row: Pick<Row, 'add'>,
+  idleUsage: ResourceUsage,
+): Promise<void> {
   const bursts = new BurstWriter(cluster)
   await collectSamples(() => bursts.time(1), { count: changes.warmUps })
 
@@ -121,6 +139,6 @@ async function measureChanges(cluster: Cluster, row: Row, idleUsage: ResourceUsa
     await collectSamples(() => bursts.time(1), { count: changes.measured })
   })
   const { bytes, cpuMs } = subtractIdle(busy, idleUsage)
-  row.add('processor for a change (µs)', (1000 * cpuMs) / changes.measured)
+  row.add(costColumns.changeCpu, (1000 * cpuMs) / changes.measured)
   row.add('sent for a change (bytes)', bytes / changes.measured)
 }

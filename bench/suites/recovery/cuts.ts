@@ -2,6 +2,7 @@ import {
   describeNetwork,
   scenarioOf,
   Simulation,
+  simulationFlags,
   supportsFaithful,
 } from '../../harness/simulation.ts'
 import { formatCount, MeasurementError, type Sizes, type Suite } from '../../harness/suite.ts'
@@ -20,6 +21,7 @@ export const cuts: Suite = {
     return `A network partition splits ${nodes} nodes in half, and each changes ${formatCount(keys, 'key')} every ${writeIntervalSeconds} s. It ends without notice, at a random moment, and times are from then. ${describeNetwork(sizes)}`
   },
   network: 'simulated',
+  flags: ['nodes', 'partition', ...simulationFlags],
   axis: { label: 'duration of the partition (s)', scale: 'log' },
   plan: (sizes) => ({ rows: durationsOf(sizes).map(rowName), nodesMax: scenarioOf(sizes).nodes }),
 

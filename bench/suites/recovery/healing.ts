@@ -3,7 +3,12 @@ import { Cluster, settleMs } from '../../harness/cluster.ts'
 import type { Host } from '../../harness/host.ts'
 import { LoopbackHost } from '../../harness/loopback-host.ts'
 import { timerCycleMs, timeRound } from '../../harness/measures.ts'
-import { MeasurementError, type TimelinePoint, type Suite } from '../../harness/suite.ts'
+import {
+  MeasurementError,
+  type Sizes,
+  type Suite,
+  type TimelinePoint,
+} from '../../harness/suite.ts'
 import type { Observation } from '../../harness/worker/observer.ts'
 
 const nodes = 3
@@ -18,14 +23,19 @@ const changeIntervalMs = 100
  * classify each other as LAN peers, because until then they may use the longer failure timeout for
  * WAN links.
  */
-const phasesMs = { warmUp: 4000, before: 2000, split: 2000, after: 2000 }
+function phasesMsOf({ isQuick }: Sizes) {
+  if (isQuick) return { warmUp: 3500, before: 1000, split: 500, after: 500 }
+  return { warmUp: 4000, before: 2000, split: 2000, after: 2000 }
+}
 
 export const healing: Suite = {
   question: 'How many keys differ between real nodes before, during and after a partition?',
-  title: `Each of ${nodes} processes has ${keysPerNode} keys, and changes one every ${changeIntervalMs} ms. A network partition isolates one process until at least ${phasesMs.split / 1000} s after both sides have dropped each other's states`,
+  title: (sizes) =>
+    `Each of ${nodes} processes has ${keysPerNode} keys, and changes one every ${changeIntervalMs} ms. A network partition isolates one process until at least ${phasesMsOf(sizes).split / 1000} s after both sides have dropped each other's states`,
   network: 'loopback',
 
   async run(bench) {
+    const phasesMs = phasesMsOf(bench.sizes)
     const row = bench.beginRow('a partition')
     await using cluster = new Cluster(bench, await LoopbackHost.createMany(nodes))
     await cluster.start()

@@ -1,4 +1,9 @@
-import { lossModelNote, scenarioOf, Simulation } from '../../harness/simulation.ts'
+import {
+  describeNetwork,
+  scenarioOf,
+  Simulation,
+  simulationFlags,
+} from '../../harness/simulation.ts'
 import { formatCount, type Sizes, type Suite } from '../../harness/suite.ts'
 
 const rowName = (percent: number): string => `${percent} % loss`
@@ -11,9 +16,10 @@ export const loss: Suite = {
   question: 'How fast does anti-entropy repair lost gossip in a simulated cluster?',
   title(sizes) {
     const { nodes, keys } = scenarioOf(sizes)
-    return `Each of ${nodes} nodes changes ${formatCount(keys, 'key')} at the same moment. ${lossModelNote}. Seed ${sizes.seed}`
+    return `Each of ${nodes} nodes changes ${formatCount(keys, 'key')} at the same moment. ${describeNetwork(sizes, { variesLoss: true })}`
   },
   network: 'simulated',
+  flags: ['nodes', ...simulationFlags],
   axis: { label: 'lost messages (%)', scale: 'linear' },
   plan: (sizes) => ({
     rows: lossPercentsOf(sizes).map(rowName),

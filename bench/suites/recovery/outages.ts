@@ -69,7 +69,7 @@ export const outages: Suite = {
   title: `Time to heal, by the length of the partition, in ${formatCount(pairsPerNetwork, 'pair')} of daemons for each row`,
   network: 'namespaces',
   needs: ['perl', 'nft'],
-  columnsFlag: 'partition',
+  flags: ['partition'],
 
   async run(bench) {
     await using cleanup = new Cleanup()

@@ -21,6 +21,7 @@ export const tcpLoss: Suite = {
     return `Each of ${nodes} nodes changes ${formatCount(keys, 'key')} at the same moment, ${rounds} times. nftables drops IP packets at random in both directions, and TCP retransmits them`
   },
   network: 'namespaces',
+  flags: ['nodes', 'keys', 'loss'],
   needs: ['nft'],
   axis: { label: 'packet loss (%)', scale: 'linear' },
 

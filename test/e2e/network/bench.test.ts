@@ -1,4 +1,4 @@
-/** Runs a benchmark suite that needs namespaces. `unit/bench.slow.test.ts` runs those that do not. */
+/** Runs benchmark suites that need namespaces. `unit/bench.slow.test.ts` runs those that do not. */
 import { spawnSync } from 'node:child_process'
 import { describe, expect, test } from 'vitest'
 import { atFullLevel } from '../../support/level.ts'
@@ -7,29 +7,63 @@ import { root } from '../../support/manual-pages.ts'
 
 const directory = makeTempDirectory()
 
+/** Runs the bench in a view of this checkout below `parent`, and returns its JSON. */
+function runBench(parent: string, options: string): string {
+  // The builds go to private directories, because another test may be running the bench too.
+  const script = `mount -t tmpfs tmpfs "$1"
+  caches='.artifacts node_modules/.cache bench/node_modules/.cache'
+  mkdir -p "$1/lampfield" $caches
+  mount --no-canonicalize --rbind . "$1/lampfield"
+  cd "$1/lampfield"
+  for cache in $caches; do mount -t tmpfs tmpfs $cache; done
+  npm run --silent bench -- ${options} --json --out "$2"`
+  const args = ['--mount', 'sh', '-ec', script, 'sh', parent, directory]
+
+  const { status, stdout, stderr } = spawnSync('unshare', args, {
+    cwd: root,
+    encoding: 'utf8',
+    timeout: 290_000,
+  })
+
+  expect(status, stderr).toBe(0)
+  return stdout
+}
+
 describe.runIf(hasPrerequisites('root', 'unshare', 'ip', 'mount', 'openssl'))(
   'npm run bench',
   () => {
     // WSL mounts the disks of Windows below /mnt, and many desktops mount a second disk below /run.
     test.for(['/mnt', ...atFullLevel('/run')])('works in a checkout below %s', (parent) => {
-      // The builds go to private directories, because another test may be running the bench too.
-      const script = `mount -t tmpfs tmpfs "$1"
-      caches='.artifacts node_modules/.cache bench/node_modules/.cache'
-      mkdir -p "$1/lampfield" $caches
-      mount --no-canonicalize --rbind . "$1/lampfield"
-      cd "$1/lampfield"
-      for cache in $caches; do mount -t tmpfs tmpfs $cache; done
-      npm run --silent bench -- --only discovery --nodes 2 --json --out "$2"`
-      const args = ['--mount', 'sh', '-ec', script, 'sh', parent, directory]
+      expect(runBench(parent, '--only discovery --nodes 2')).toContain('"2 nodes":[')
+    })
 
-      const { status, stdout, stderr } = spawnSync('unshare', args, {
-        cwd: root,
-        encoding: 'utf8',
-        timeout: 290_000,
-      })
+    test('calibrates emulated hosts against real nodes, and then times each fault', () => {
+      const { suites } = JSON.parse(runBench('/mnt', '--only fleet --nodes 3')) as {
+        suites: [
+          { figures: Record<string, Record<string, number[]>>; remarks: string[]; leftOut: object },
+        ]
+      }
+      const [{ figures, remarks, leftOut }] = suites
 
-      expect(status, stderr).toBe(0)
-      expect(stdout).toContain('"2 nodes":[')
+      expect(leftOut).toEqual({})
+      expect(remarks).toEqual([expect.stringMatching(/^The slowdown is [\d.]+,/)])
+      expect(Object.keys(figures['processor for a change (µs)']!)).toEqual([
+        '3 real nodes',
+        '3 nodes, without slowdown',
+        '3 nodes',
+      ])
+      for (const column of [
+        'single change',
+        'burst',
+        'after a partition',
+        'after a crash',
+        'a node joins',
+      ]) {
+        expect(Math.min(...figures[`${column} (ms)`]!['3 nodes']!), column).toBeGreaterThan(0)
+      }
+      // The manual promises that a node tolerates a silence of 2 seconds.
+      expect(Math.min(...figures['silent host detected (ms)']!['3 nodes']!)).toBeGreaterThan(2000)
+      expect(figures['false deaths']).toEqual({ '3 nodes': [0] })
     })
   },
 )

@@ -1,0 +1,126 @@
+import { fork } from 'node:child_process'
+import { join } from 'node:path'
+import {
+  formatCount,
+  MeasurementError,
+  type Bench,
+  type Row,
+  type Sizes,
+  type Suite,
+} from '../../harness/suite.ts'
+import { withTimeout } from '../../harness/time.ts'
+import { costColumns, measureCluster as measureRealCluster } from '../cost/scale.ts'
+import type { Emulation, Report } from './fleet/main.ts'
+
+const defaultKeys = 10
+const maxCalibrationNodes = 16
+/** The real time that a `--readme` run allows for one cluster, so that it ends and publishes. */
+const publishedLimitMs = 15 * 60_000
+/** One heap holds all nodes. A large young generation makes its collections rare. */
+const heapOptions = ['--max-old-space-size=8000', '--max-semi-space-size=64']
+
+const nodeCountsOf = ({ nodes = [25, 50, 100] }: Sizes): readonly number[] => nodes
+
+const calibrationNodesOf = (sizes: Sizes): number =>
+  Math.min(maxCalibrationNodes, Math.max(...nodeCountsOf(sizes)))
+
+function calibrationRowsOf(sizes: Sizes): { readonly real: string; readonly emulated: string } {
+  const count = calibrationNodesOf(sizes)
+  return { real: `${count} real nodes`, emulated: `${count} nodes, without slowdown` }
+}
+
+export const fleet: Suite = {
+  question: 'How fast does a large cluster converge if each node has a processor of its own?',
+  title: ({ keys = defaultKeys }) =>
+    `Nodes with default settings and a cluster key start within a second, and find each other by mDNS. Each has ${formatCount(keys, 'key')}. Costs are for one node`,
+  network: 'emulated',
+  flags: ['nodes', 'keys'],
+
+  plan: (sizes) => ({
+    rows: [
+      ...Object.values(calibrationRowsOf(sizes)),
+      ...nodeCountsOf(sizes).map((count) => formatCount(count, 'node')),
+    ],
+    nodesMax: Math.max(...nodeCountsOf(sizes)),
+  }),
+
+  async run(bench) {
+    const slowdown = await calibrate(bench)
+
+    for (const nodes of nodeCountsOf(bench.sizes)) {
+      const row = bench.beginRow(formatCount(nodes, 'node'))
+      await row.attempt(() => emulate(bench, row, { nodes, slowdown, isCalibration: false }))
+    }
+  },
+}
+
+/**
+ * Measures one cluster size with real and with emulated nodes, and returns the slowdown at which a
+ * change costs both the same. Emulated hosts need less, because they share compiled code and caches.
+ */
+async function calibrate(bench: Bench): Promise<number> {
+  const nodes = calibrationNodesOf(bench.sizes)
+  const rows = calibrationRowsOf(bench.sizes)
+
+  const realCost = await measureChangeCost(bench.beginRow(rows.real), (row) =>
+    measureRealCluster(bench, row, 'Lampfield', nodes),
+  )
+  const emulatedCost = await measureChangeCost(bench.beginRow(rows.emulated), (row) =>
+    emulate(bench, row, { nodes, slowdown: 1, isCalibration: true }),
+  )
+
+  const slowdown = Math.max(1, Number((realCost / emulatedCost).toFixed(1)))
+  const build = bench.isBaseline ? ' of the baseline' : ''
+  bench.remark(
+    `The slowdown${build} is ${slowdown}, from the processor time for a change in the two rows with ${nodes} nodes that calibrate it.`,
+  )
+  return slowdown
+}
+
+/** Adds only the cost columns of a measurement to a row, and returns the cost of a change. */
+async function measureChangeCost(
+  row: Row,
+  measure: (row: Pick<Row, 'add'>) => Promise<void>,
+): Promise<number> {
+  const columns: readonly string[] = Object.values(costColumns)
+  let changeCost = Number.NaN
+
+  await measure({
+    add(column, ...samples) {
+      if (columns.includes(column)) row.add(column, ...samples)
+      if (column === costColumns.changeCpu) changeCost = samples[0]!
+    },
+  })
+
+  if (!(changeCost > 0)) throw new MeasurementError('noise hid the cost of a change')
+  return changeCost
+}
+
+/** Emulates one cluster in a new process, because the emulation replaces parts of Node.js. */
+async function emulate(
+  { lampfield, sizes: { keys = defaultKeys, isPublished } }: Bench,
+  row: Pick<Row, 'add'>,
+  settings: Omit<Emulation, 'lampfield' | 'keys'>,
+): Promise<void> {
+  const emulation: Emulation = { ...settings, lampfield, keys }
+  const child = fork(join(import.meta.dirname, 'fleet/main.ts'), [JSON.stringify(emulation)], {
+    execArgv: [...process.execArgv, ...heapOptions],
+  })
+
+  const ended = new Promise<void>((resolve, reject) => {
+    child.on('message', (report: Report) => {
+      if (report.kind === 'samples') row.add(report.measure, ...report.samples)
+      else if (report.kind === 'failed') reject(new MeasurementError(report.reason))
+      else resolve()
+    })
+    child.on('exit', (code, signal) => {
+      reject(new MeasurementError(`the emulation exited with ${signal ?? code}`))
+    })
+  })
+
+  try {
+    await (isPublished ? withTimeout(publishedLimitMs, 'the emulation', ended) : ended)
+  } finally {
+    child.kill('SIGKILL')
+  }
+}

@@ -1,0 +1,124 @@
+/** What the suite `fleet` does with an emulated cluster. All times here are emulated. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { timerCycleMs } from '../../../harness/measures.ts'
+import { range } from '../../../harness/numbers.ts'
+import type { Row } from '../../../harness/suite.ts'
+import { costColumns } from '../../cost/scale.ts'
+import type { Servers } from './servers.ts'
+
+const startWithinMs = 1000
+/** The time in which the syncs that follow new connections end. */
+const calmMs = 2000
+const samples = { idle: 3, changes: 100, bursts: 3, faults: 3 }
+
+export interface Scenario {
+  readonly nodes: number
+  readonly keys: number
+  /** Whether to end after the columns that `scale` has too. */
+  readonly isCalibration: boolean
+}
+
+type Columns = Pick<Row, 'add'>
+
+export async function runScenario(servers: Servers, scenario: Scenario, row: Columns) {
+  try {
+    await measureStart(servers, scenario, row)
+    await measureCosts(servers, scenario, row)
+    if (scenario.isCalibration) return
+
+    for (const round of range(samples.bursts)) {
+      const state = round % 2 === 0 ? 'RINGING' : 'INUSE'
+      for (const server of servers.all) server.write('PJSIP', scenario.keys, state)
+      row.add('burst (ms)', await servers.timeAgreement())
+      await sleep(500)
+    }
+
+    for (const round of range(samples.faults)) {
+      await measurePartition(servers, scenario, round, row)
+      await measureRestart(servers, scenario, row)
+    }
+  } finally {
+    row.add('false suspicions', servers.falseVerdicts.suspect)
+    row.add('false deaths', servers.falseVerdicts.dead)
+  }
+}
+
+async function measureStart(servers: Servers, { nodes, keys }: Scenario, row: Columns) {
+  const startedAt = performance.now()
+  for (const index of range(nodes)) {
+    servers.start(index + 1).write('PJSIP', keys, 'INUSE')
+    await sleep(startWithinMs / nodes)
+  }
+
+  await servers.timeAgreement()
+  await servers.untilFullMesh()
+  row.add(costColumns.start, (performance.now() - startedAt) / 1000)
+  row.add(costColumns.startCpu, servers.busyMs / 1000)
+  await settle(servers)
+}
+
+/**
+ * Measures an idle node, and then single changes. Each period is a whole number of heartbeat
+ * intervals, because nodes that started together send their heartbeats together.
+ */
+async function measureCosts(servers: Servers, { nodes }: Scenario, row: Columns) {
+  const heartbeatMs = 1000 * Math.max(1, nodes / 10)
+  const periodMs = heartbeatMs * Math.ceil(3000 / heartbeatMs)
+
+  const idleShares: number[] = []
+  while (idleShares.length < samples.idle) {
+    const busyBeforeMs = servers.busyMs
+    await sleep(periodMs)
+    idleShares.push((servers.busyMs - busyBeforeMs) / periodMs)
+  }
+  row.add(costColumns.idleCpu, ...idleShares.map((share) => 100 * share))
+
+  const startedAt = performance.now()
+  const busyBeforeMs = servers.busyMs
+  const timesMs: number[] = []
+  for (const index of range(samples.changes)) {
+    const pause = sleep(periodMs / samples.changes)
+    servers.all[0]!.write('Custom', 1, index % 2 === 0 ? 'INUSE' : 'NOT_INUSE')
+    timesMs.push(await servers.timeAgreement())
+    await pause
+  }
+
+  const idleMs = Math.min(...idleShares) * (performance.now() - startedAt)
+  const changesMs = servers.busyMs - busyBeforeMs - idleMs
+  row.add(costColumns.changeCpu, (1000 * changesMs) / samples.changes)
+  row.add('single change (ms)', ...timesMs)
+}
+
+/** Isolates one host until the others have dropped its states, and both sides have changed keys. */
+async function measurePartition(servers: Servers, { keys }: Scenario, round: number, row: Columns) {
+  const others = servers.all
+  const isolated = others.pop()!
+
+  isolated.isFaulty = true
+  isolated.host.isIsolated = true
+  row.add('silent host detected (ms)', await servers.timeAgreement(others))
+
+  for (const server of [others[0]!, isolated]) server.write(`Round${round}`, keys, 'BUSY')
+  await servers.timeAgreement(others)
+  await sleep((timerCycleMs * (round + Math.random())) / samples.faults)
+
+  isolated.host.isIsolated = false
+  row.add('after a partition (ms)', await servers.timeAgreement())
+  await settle(servers)
+}
+
+async function measureRestart(servers: Servers, { nodes, keys }: Scenario, row: Columns) {
+  servers.kill(servers.all.at(-1)!)
+  row.add('after a crash (ms)', await servers.timeAgreement())
+  await sleep(1000)
+
+  servers.start(nodes).write('PJSIP', keys, 'INUSE')
+  row.add('a node joins (ms)', await servers.timeAgreement())
+  await settle(servers)
+}
+
+/** Ends at a random moment, so that the next fault is not in step with a timer. */
+async function settle(servers: Servers): Promise<void> {
+  await servers.untilSettled()
+  await sleep(calmMs + Math.random() * timerCycleMs)
+}

@@ -1,0 +1,175 @@
+/** The nodes of an emulated cluster, and what an observer outside it knows of them. */
+import { randomInt } from 'node:crypto'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { DeviceState, Node } from 'lampfield'
+import { EmulatedHost, type Lan } from '../../../harness/emulation/lan.ts'
+import type { Scheduler } from '../../../harness/emulation/scheduler.ts'
+import type { BuiltLibrary } from '../../../harness/library.ts'
+import { sum } from '../../../harness/numbers.ts'
+import { MeasurementError } from '../../../harness/suite.ts'
+
+const timeoutMs = 120_000
+
+/** A checksum of a set of states, which makes it cheap to compare the sets of many nodes. */
+class Checksum {
+  static readonly #codes = new Map<string, number>()
+  value = 0
+
+  /** Adds a state to the set, or removes it if it is there. */
+  toggle(key: string, state: unknown): void {
+    if (state === undefined) return
+
+    const entry = `${key} ${String(state)}`
+    if (!Checksum.#codes.has(entry)) Checksum.#codes.set(entry, randomInt(1, 2 ** 31))
+    this.value ^= Checksum.#codes.get(entry)!
+  }
+}
+
+export class Server {
+  node: Node | undefined
+  /** True from a fault of this server until the cluster has settled after it. */
+  isFaulty = false
+  /** When the task ended in which the node last changed a state. */
+  changedAt = 0
+
+  readonly shown = new Checksum()
+  readonly written = new Checksum()
+  readonly #states = new Map<string, DeviceState>()
+
+  constructor(
+    readonly name: string,
+    readonly host: EmulatedHost,
+  ) {}
+
+  /** Sets the first `count` keys of a group. The node of a new server does so once it has started. */
+  write(group: string, count: number, state: DeviceState): void {
+    const keys = Array.from({ length: count }, (_, index) => `${group}/${this.name}-${index}`)
+    for (const key of keys) {
+      this.written.toggle(key, this.#states.get(key))
+      this.written.toggle(key, state)
+      this.#states.set(key, state)
+    }
+
+    if (this.node === undefined) return
+    this.host.enqueue(() => this.#publish(keys))
+  }
+
+  onStarted(node: Node): void {
+    this.node = node
+    this.#publish([...this.#states.keys()])
+  }
+
+  #publish(keys: readonly string[]): void {
+    for (const key of keys) void this.node!.set('device_state', key, this.#states.get(key)!)
+  }
+}
+
+/** Call the methods from a processor that takes no time, so that observing disturbs no host. */
+export class Servers {
+  /** How often a healthy node has suspected another healthy node, and has declared one dead. */
+  readonly falseVerdicts = { suspect: 0, dead: 0 }
+
+  readonly #running = new Map<string, Server>()
+  readonly #lan: Lan = new Map()
+
+  constructor(
+    private readonly library: BuiltLibrary,
+    private readonly scheduler: Scheduler,
+    private readonly slowdown: number,
+  ) {}
+
+  get all(): Server[] {
+    return [...this.#running.values()]
+  }
+
+  /** The time for which the processor of the average running server has been busy. */
+  get busyMs(): number {
+    return sum(this.all.map(({ host }) => host.busyMs)) / this.#running.size
+  }
+
+  /** Starts a node with default settings and a cluster key, on a new host. */
+  start(number: number): Server {
+    const host = new EmulatedHost(this.scheduler, this.slowdown, this.#lan, `10.9.0.${number}`)
+    const server = new Server(`node${number}`, host)
+    this.#running.set(server.name, server)
+
+    host.enqueue(() => {
+      const node = this.library.createNode({
+        clusterKey: new Uint8Array(32).fill(1),
+        name: server.name,
+        entityId: this.library.entityIdOf(number),
+        listen: [`${host.address}:4001`],
+      })
+      this.#observe(server, node)
+      void node.start().then(() => server.onStarted(node))
+    })
+    return server
+  }
+
+  kill(server: Server): void {
+    this.#running.delete(server.name)
+    server.host.kill()
+  }
+
+  /**
+   * Waits until each of the servers shows exactly the states that they have written, and returns
+   * the time from this call until the last one did.
+   */
+  async timeAgreement(servers = this.all): Promise<number> {
+    const startedAt = this.scheduler.now
+    const expected = servers.reduce((checksum, { written }) => checksum ^ written.value, 0)
+
+    await this.#until('agreeing', 5, () => servers.every(({ shown }) => shown.value === expected))
+    return Math.max(...servers.map(({ changedAt }) => changedAt)) - startedAt
+  }
+
+  async untilFullMesh(): Promise<void> {
+    await this.#untilAllMembers('connecting', ({ connected }) => connected)
+  }
+
+  /** Waits until all nodes use the timeouts of a LAN for each other, and ends all faults. */
+  async untilSettled(): Promise<void> {
+    await this.#untilAllMembers(
+      'settling',
+      ({ connected, distance }) => connected && distance === 'near',
+    )
+    for (const server of this.all) server.isFaulty = false
+  }
+
+  #observe(server: Server, node: Node): void {
+    const { host } = server
+
+    node.addEventListener('change', ({ detail: { key, before, after } }) => {
+      host.afterTask(() => {
+        server.shown.toggle(key, before)
+        server.shown.toggle(key, after)
+        server.changedAt = this.scheduler.now
+      })
+    })
+
+    node.addEventListener('member', ({ detail: { name, to } }) => {
+      const areHealthy = !server.isFaulty && this.#running.get(name)?.isFaulty === false
+      if (areHealthy && (to === 'suspect' || to === 'dead')) this.falseVerdicts[to] += 1
+    })
+  }
+
+  #untilAllMembers(description: string, holds: (member: Member) => boolean): Promise<void> {
+    const servers = this.all
+    const holdsFor = ({ node }: Server): boolean =>
+      node?.members().filter((member) => member.status === 'alive' && holds(member)).length ===
+      servers.length - 1
+    return this.#until(description, 100, () => servers.every(holdsFor))
+  }
+
+  async #until(description: string, pollIntervalMs: number, isDone: () => boolean): Promise<void> {
+    const deadline = this.scheduler.now + timeoutMs
+    while (!isDone()) {
+      if (this.scheduler.now > deadline) {
+        throw new MeasurementError(`${description} took more than ${timeoutMs / 1000} s`)
+      }
+      await sleep(pollIntervalMs)
+    }
+  }
+}
+
+type Member = ReturnType<Node['members']>[number]

@@ -1,0 +1,89 @@
+/** Tests the model of the bench's emulated hosts, with tasks that declare their own CPU time. */
+import { describe, expect, test } from 'vitest'
+import { EmulatedHost, TcpServer, TcpSocket, type Lan } from '../../bench/harness/emulation/lan.ts'
+import { Scheduler } from '../../bench/harness/emulation/scheduler.ts'
+
+const port = 4001
+
+function createHosts(slowdown = 1) {
+  let cpuMs = 0
+  const scheduler = new Scheduler(() => {
+    const startMs = cpuMs
+    return () => cpuMs - startMs
+  })
+  const lan: Lan = new Map()
+  const events: string[] = []
+
+  return {
+    scheduler,
+    events,
+    a: new EmulatedHost(scheduler, slowdown, lan, '10.9.0.1'),
+    b: new EmulatedHost(scheduler, slowdown, lan, '10.9.0.2'),
+    work: (ms: number): void => void (cpuMs += ms),
+    record: (event: string): void => void events.push(`${event} at ${Math.floor(scheduler.now)}`),
+  }
+}
+
+/** Connects host `a` to host `b`, which records what it receives. */
+function connect({ a, b, record }: ReturnType<typeof createHosts>): TcpSocket {
+  const server = new TcpServer(b).on('connection', (socket: TcpSocket) => {
+    socket.on('data', (data) => record(String(data)))
+    socket.on('close', () => record('close'))
+  })
+  server.listen({ port }, () => {})
+  return new TcpSocket(a, b.address, port).connect()
+}
+
+describe('an emulated host', () => {
+  test('is busy for the slowed time of a task and its promise jobs, while others run', async () => {
+    const { scheduler, a, b, work, record, events } = createHosts(3)
+
+    a.enqueue(() => void Promise.resolve(10).then(work))
+    a.enqueue(() => record('a continues'))
+    b.enqueue(() => work(1))
+    b.enqueue(() => record('b continues'))
+    await scheduler.run()
+
+    expect(events).toEqual(['b continues at 3', 'a continues at 30'])
+  })
+
+  test('sends its data once the task has ended', async () => {
+    const hosts = createHosts()
+    const socket = connect(hosts)
+
+    socket.on('connect', () => {
+      socket.write(Buffer.from('hello'))
+      hosts.work(20)
+    })
+    await hosts.scheduler.run()
+
+    expect(hosts.events).toEqual(['hello at 20'])
+  })
+
+  test('retransmits with backoff during a partition', async () => {
+    const hosts = createHosts()
+    const socket = connect(hosts)
+
+    socket.on('connect', () => {
+      hosts.b.isIsolated = true
+      socket.write(Buffer.from('hello'))
+    })
+    hosts.scheduler.after(1000, () => (hosts.b.isIsolated = false))
+    await hosts.scheduler.run()
+
+    expect(hosts.events).toEqual([`hello at ${200 + 400 + 800}`])
+  })
+
+  test('closes its connections when it is killed, and runs no further task', async () => {
+    const hosts = createHosts()
+    connect(hosts)
+
+    hosts.scheduler.after(50, () => {
+      hosts.a.kill()
+      hosts.a.enqueue(() => hosts.record('a task'))
+    })
+    await hosts.scheduler.run()
+
+    expect(hosts.events).toEqual(['close at 50'])
+  })
+})
