@@ -16,7 +16,7 @@
  */
 import type { Cancel, Clock, Log } from '../../cluster/environment.ts'
 import { nameErrorMessage } from '../../model/name.ts'
-import type { Reconciler } from '../reconciler/reconciler.ts'
+import type { Reconciler, ResendOptions } from '../reconciler/reconciler.ts'
 import { logReport, type Report } from '../reconciler/report.ts'
 import { isSuccess, type SipResponse } from '../sip/message.ts'
 import { Publication, type PublicationOptions } from '../sip/publication.ts'
@@ -184,10 +184,10 @@ export class Link {
   }
 
   /** Asks Asterisk to report all of its states again, because reports may have been lost. */
-  catchUp(): void {
+  catchUp(options: ResendOptions = {}): void {
     this.#mustRequestAllStates = true
     this.#resetToState('catching up')
-    this.#sendHandshake()
+    this.#sendHandshake(options)
   }
 
   /**
@@ -221,7 +221,7 @@ export class Link {
     log.info(`asterisk: reports for ${event} were lost, so the node requests all states again`)
     this.#repairCount += 1
     this.#wasInStep ||= this.isInStep
-    this.catchUp()
+    this.catchUp({ hasKeptStates: true })
   }
 
   /**
@@ -313,8 +313,8 @@ export class Link {
   }
 
   /** Asks the reconcilers to resend every state that Asterisk should have. */
-  resendAll(): void {
-    for (const reconciler of this.#reconcilers) reconciler.onAsteriskReady?.()
+  resendAll(options: ResendOptions = {}): void {
+    for (const reconciler of this.#reconcilers) reconciler.onAsteriskReady?.(options)
   }
 
   #onReport(message: ValueMessage): void {
@@ -380,7 +380,7 @@ export class Link {
    * Sends the handshake, and starts sending states once Asterisk accepts it. Asterisk drops all
    * requests while it boots, so a response proves that Asterisk is ready.
    */
-  #sendHandshake(): void {
+  #sendHandshake(options: ResendOptions = {}): void {
     if (this.#reconcilers.length === 0) return
 
     const { event, identity, onAccepted } = this.options
@@ -393,7 +393,7 @@ export class Link {
         onAccepted()
         this.publisher.open()
         this.#sendMarker([() => this.#finishCatchUp()])
-        this.resendAll()
+        this.resendAll(options)
       },
     )
   }

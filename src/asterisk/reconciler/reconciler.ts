@@ -4,6 +4,11 @@
  */
 import type { Report } from './report.ts'
 
+export interface ResendOptions {
+  /** Whether only reports were lost, so that Asterisk still has the states that it has accepted. */
+  readonly hasKeptStates?: boolean
+}
+
 export interface Reconciler {
   /** Starts watching the cluster. Called once the node is running. */
   start(): void
@@ -18,7 +23,7 @@ export interface Reconciler {
   /**
    * Called when the node should send all states to Asterisk again, for example after reconnecting.
    */
-  onAsteriskReady?(): void
+  onAsteriskReady?(options: ResendOptions): void
   onReport(key: string, report: Report): void
   /**
    * Called after connecting, once Asterisk has sent all of its queued reports and current values.

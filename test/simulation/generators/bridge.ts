@@ -55,6 +55,10 @@ interface UserChange {
    * entry.
    */
   hasEntry: boolean
+  /** Whether Asterisk could not send the report of the change. */
+  readonly isReportLost: boolean
+  /** Whether the servers have since agreed without the change. See `#findHiddenChanges`. */
+  readonly isHidden?: true
 }
 
 const formatValue = (value: unknown): string =>
@@ -161,7 +165,7 @@ class BridgeHistory extends RandomHistory {
       [asterisk.isBooted, 1, 'core reload', () => asterisk.reload()],
       [asterisk.isBooted, 1, 'voicemail reload', () => asterisk.reloadVoicemail()],
       [asterisk.isBooted, 1, 'Asterisk is overloaded', () => this.#overload(site)],
-      [this.#isReporting(site), 1, 'Asterisk cannot send', () => this.#failSends(site)],
+      [this.#isReporting(site), 2, 'Asterisk cannot send', () => this.#failSends(site)],
       [asterisk.isRunning, 2, 'Asterisk is killed', () => this.#killAsterisk(site)],
       [
         asterisk.isRunning,
@@ -313,6 +317,7 @@ class BridgeHistory extends RandomHistory {
       atMs: this.now,
       isReceived,
       hasEntry: false,
+      isReportLost: this.#sendFaults.has(site),
     }
     this.log(site.server.name, `  ${key} = ${value}`)
     this.#changes.push(change)
@@ -353,6 +358,7 @@ class BridgeHistory extends RandomHistory {
     const cancel = this.clock.after(durationMs, endFault)
     this.#sendFaults.set(site, endFault)
 
+    if (this.chance(0.5)) this.#useMailbox(site)
     // Other steps are too quick to span a refresh, so sometimes wait for most of the fault.
     if (this.chance(0.5)) await this.#passWithChecks(0.9 * durationMs)
   }
@@ -481,8 +487,25 @@ class BridgeHistory extends RandomHistory {
       )
       this.#agreedValues.set(key, value)
     }
-    this.#changes = []
+    this.#changes = this.#findHiddenChanges()
     this.#restartedSites.clear()
+  }
+
+  /**
+   * Returns the changes that a known limit hides. If the report of a mailbox is lost, and a count
+   * from another server then replaces it in Asterisk's cache, no catch-up can fetch it. The node
+   * finds the change when Asterisk next reads that mailbox.
+   */
+  #findHiddenChanges(): UserChange[] {
+    const isHidden = ({ site, key, value, isReportLost, hasEntry }: UserChange): boolean =>
+      isReportLost &&
+      !hasEntry &&
+      mailboxes.includes(key) &&
+      formatCounts(site.asterisk.spool.get(key)) === value &&
+      site.asterisk.mailboxes.get(key)?.eid !== site.asterisk.eid
+    return this.#changes
+      .filter(isHidden)
+      .map((change) => ({ ...change, isReceived: false, isHidden: true }))
   }
 
   /** Calls go on meanwhile, so that reports of devices cannot stand in for those of mailboxes. */
@@ -567,7 +590,9 @@ class BridgeHistory extends RandomHistory {
     // A single change must win even if the node was down, because the node discovers it later. The
     // exception is a switch change, which is lost if Asterisk is killed.
     const isFound =
-      changes.length === 1 && (mailboxes.includes(key) || !this.#restartedSites.has(last.site))
+      changes.length === 1 &&
+      !last.isHidden &&
+      (mailboxes.includes(key) || !this.#restartedSites.has(last.site))
     return areInOrder || isFound ? [last.value] : [agreed, ...changes.map(({ value }) => value)]
   }
 

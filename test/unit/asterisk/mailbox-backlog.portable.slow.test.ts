@@ -77,6 +77,22 @@ describe('a backlog of mailboxes', () => {
     expect(litMailboxesOf(b)).toEqual([])
   })
 
+  test('is not sent again when a lost report is repaired', async () => {
+    const [cluster, a, b] = await startSitePair()
+    leaveMessages(a)
+    await cluster.pass(2500)
+    b.asterisk.receivedStates.length = 0
+
+    b.asterisk.failsToSend = () => true
+    b.asterisk.setMailbox('100@default', 1)
+    b.asterisk.failsToSend = () => false
+    b.asterisk.setMailbox('101@default', 1)
+    await cluster.pass(1000)
+
+    expect(a.asterisk.hasMessageWaiting('100@default')).toBe(true)
+    expect(b.asterisk.receivedStates).toEqual([])
+  })
+
   test.each(['Asterisk', 'the server'])('lights lamps first when %s restarts', async (what) => {
     const [cluster, a, b] = await startSitePair()
     const lit = mailboxes.filter((_, index) => index % 100 === 10)

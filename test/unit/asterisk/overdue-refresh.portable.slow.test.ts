@@ -21,6 +21,8 @@ describe('a link of mailboxes beside a busy link of devices', () => {
     { outage: 'the first catch-up too', outageMs: 160_000 },
   ])('recovers a voicemail if Asterisk cannot send $outage', async ({ outageMs }) => {
     const [cluster, a, b] = await startSitePair()
+    b.asterisk.setMailbox('100@default', 0, 1)
+    await cluster.pass(1000)
 
     a.asterisk.failsToSend = ({ type }) => type !== 'devicestate'
     a.asterisk.setMailbox('100@default', 1)
