@@ -188,7 +188,10 @@ describe('npm run bench', () => {
     ...atFullLevel(
       ['--heartbeat 200', '--heartbeat: it applies to cost'],
       ['--only loss --partition 30', '--partition: it applies to cuts, outages'],
-      ['--only real --product corosync', '--product: it applies to versus, headline, scale'],
+      [
+        '--only real --product corosync',
+        '--product: it applies to versus, headline, failover, scale',
+      ],
     ),
   ])('refuses %s, which no chosen suite uses', async ([args, message]) => {
     const run = startBench(args)

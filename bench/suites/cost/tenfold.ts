@@ -45,7 +45,7 @@ export const tenfold: Suite = {
     await measureDaemon(bench, createNodes, listingHost!)
     addHeapRow(bench, '200 temporary nodes', visitorHeaps)
     await measureHeap(bench, createNodes(), heapHost!)
-    await measureConnections(bench, dialledHost!)
+    await measureConnections(bench, dialledHost!, createNodes)
     await measureDepartures(bench, leftHost!, createNodes, library.entityIdOf)
   },
 }

@@ -7,7 +7,7 @@ import { Daemon, daemonClusterKey } from '../../../harness/daemon.ts'
 import { collectSamples } from '../../../harness/measures.ts'
 import type { NamespaceHost } from '../../../harness/namespace-host.ts'
 import { MeasurementError, type Bench } from '../../../harness/suite.ts'
-import { now } from '../../../harness/time.ts'
+import { now, poll } from '../../../harness/time.ts'
 import { visit } from './heap.ts'
 import type { Nodes } from './nodes.ts'
 
@@ -20,10 +20,30 @@ const openingBytes = { keyId: 16, nonce: 24 }
 const keyDigest = hash('sha256', Buffer.from(daemonClusterKey, 'hex'))
 const keyId = hash('sha256', keyDigest, 'buffer').subarray(0, openingBytes.keyId)
 
-export async function measureConnections(bench: Bench, host: NamespaceHost): Promise<void> {
-  await measureAgeing(bench, host, '6,000 connections with the key', 6000, async (_, from, to) => {
-    for (let index = from; index < to; index += 1) await exchangeNonces(host)
-  })
+export async function measureConnections(
+  bench: Bench,
+  host: NamespaceHost,
+  createNodes: () => Nodes,
+): Promise<void> {
+  await measureAgeing(
+    bench,
+    host,
+    '6,000 connections with the key',
+    6000,
+    async (daemon, from, to) => {
+      for (let index = from; index < to; index += 1) await exchangeNonces(host)
+
+      // A daemon that can no longer create ciphers would look healthy, so a whole node must join too.
+      await using nodes = createNodes()
+      const options = { peers: [host.address], dataDirectory: undefined, entityId: undefined }
+      await nodes.create('job', options).start()
+      await poll(
+        30_000,
+        `a join after ${to} connections`,
+        async () => (await daemon.countAlive()) > 1,
+      )
+    },
+  )
 }
 
 export async function measureDepartures(
