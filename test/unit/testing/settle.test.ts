@@ -1,3 +1,4 @@
+import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { startClusterWithShortcuts } from '../../support/virtual-cluster.ts'
 
@@ -16,5 +17,16 @@ describe('settle', () => {
 
     expect(await cluster.settle()).toBeDefined()
     expect(states()).toEqual([undefined, undefined])
+  })
+
+  test('leaves no node waiting for its first sync, if a partition follows at once', async () => {
+    for (let seed = 1; seed <= 10; seed += 1) {
+      const cluster = new VirtualCluster({ seed })
+      const servers = await cluster.add(5)
+      await cluster.settle()
+
+      cluster.hub.partition(['server1', 'server2'])
+      await cluster.waitFor(() => servers.every(({ node }) => node.hasJoined()), 5000)
+    }
   })
 })
