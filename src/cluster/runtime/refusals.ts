@@ -19,7 +19,7 @@ const refusalExpiryMs = 60_000
 const diagnosedAfterHandshakes = 4
 
 export interface RefusalsDependencies {
-  readonly seeds: Pick<Seeds, 'all'>
+  readonly seeds: Pick<Seeds, 'configured'>
   readonly clock: Clock
 }
 
@@ -59,9 +59,7 @@ export class Refusals {
   }
 
   #unreachedSeeds(): Seed[] {
-    return this.deps.seeds.all.filter(
-      ({ isConfigured, phase }) => isConfigured && phase !== 'reached',
-    )
+    return this.deps.seeds.configured.filter(({ phase }) => phase !== 'reached')
   }
 }
 

@@ -1,10 +1,20 @@
 /**
  * What this node has learned about connecting to one member: where the member was found, and how
- * its connections went. The `Dialler` keeps the record up to date.
+ * its connections went. The `Dialler` reports each event, and only this class changes its fields.
  */
+
+import { sortRemoteFirst } from '../../network/address.ts'
 
 /** A member is reported as stalled after this many stalled connections in a row. */
 const stalledConnectionThreshold = 2
+
+/**
+ * How long a member counts as announced after mDNS last found it. A node without connections
+ * announces itself every 5 s, so this tolerates a few lost packets.
+ */
+const announcementExpiryMs = 25_000
+
+const maxAddresses = 8
 
 export class Contact {
   /**
@@ -52,8 +62,65 @@ export class Contact {
     return this.stalledConnections >= stalledConnectionThreshold
   }
 
+  /** Records that mDNS has found the member. */
+  onAnnounced(now: number): void {
+    if (now >= this.announcedUntil) this.wantedSince = now
+    this.announcedUntil = now + announcementExpiryMs
+    this.wasDiscovered = true
+  }
+
+  onFoundAt(addresses: readonly string[], localAddresses: readonly string[], now: number): void {
+    const uniqueAddresses = [...new Set([...addresses, ...this.addresses])]
+    this.addresses = sortRemoteFirst(uniqueAddresses, localAddresses).slice(0, maxAddresses)
+    this.lastFoundAt = now
+  }
+
+  onStatusChanged(): void {
+    this.announcedUntil = Number.NEGATIVE_INFINITY
+  }
+
+  onReturnedFromDead(now: number): void {
+    this.wantedSince = now
+  }
+
+  onHandshake(now: number): void {
+    this.firstHandshakeAt ??= now
+  }
+
+  onConnect(host: string | undefined): void {
+    this.connectionsWithoutSync += 1
+    this.hasSeenOutage = false
+    this.lastRemoteHost = host ?? this.lastRemoteHost
+  }
+
+  onSynced(): void {
+    this.connectionsWithoutSync = 0
+    this.stalledConnections = 0
+  }
+
+  /** Records that the member's port has stopped answering probes. */
+  onOutage(): void {
+    this.hasSeenOutage = true
+  }
+
+  onDisconnect(host: string, now: number): void {
+    this.lastRemoteHost = host
+    this.disconnectedAt = now
+    this.wantedSince = now
+  }
+
+  /** Records a connection that closed before it carried any message. */
+  onUnused(now: number): void {
+    this.connectionsWithoutSync += 1
+    this.disconnectedAt = now
+  }
+
   /** A link that flaps stalls connections too, but hardly ever eight in a row. */
-  countStalledConnection({ mayBeOutage }: { readonly mayBeOutage: boolean }): void {
+  onClosedStalled({ mayBeOutage }: { readonly mayBeOutage: boolean }): void {
     this.stalledConnections += mayBeOutage ? 1 / 4 : 1
+  }
+
+  onClosedWithoutStall(): void {
+    if (!this.isStalled) this.stalledConnections = 0
   }
 }

@@ -1,17 +1,43 @@
 /** Tests each row of the table in `src/cluster/membership/connectivity/README.md`. */
 import { describe, expect, test } from 'vitest'
-import { ProbeBudget } from '../../../../src/cluster/membership/connectivity/probe-budget.ts'
-import { nextStepOf, Seed } from '../../../../src/cluster/membership/connectivity/seed.ts'
+import {
+  ProbeBudget,
+  type Candidate,
+} from '../../../../src/cluster/membership/connectivity/probe-budget.ts'
+import {
+  createSeed,
+  nextStepOf,
+  type Seed,
+  type SeedContext,
+} from '../../../../src/cluster/membership/connectivity/seed.ts'
 
 const dayMs = 86_400_000
 
+type Fields = Partial<Seed & SeedContext>
+
 /** Returns a seed that has been unanswered since time 0, and was last tried after a minute. */
-const seedWith = (fields: Partial<Seed>, address = 'a'): Seed =>
-  Object.assign(new Seed(address, 0), { phase: 'unanswered', attemptedAt: 60_000 }, fields)
+function seedWith(fields: Fields, address = 'a'): Candidate {
+  const {
+    isConfigured = false,
+    isTemporary = false,
+    presence = 'missing',
+    dialDelayMs = 0,
+    ...state
+  } = fields
+  return {
+    seed: Object.assign(
+      createSeed(address, 0),
+      { phase: 'unanswered', attemptedAt: 60_000 },
+      state,
+    ),
+    context: { isConfigured, isTemporary, presence, dialDelayMs },
+  }
+}
 
 /** Returns the next action of such a seed, and its time in whole milliseconds. */
-function stepOf(fields: Partial<Seed>): [string, number] {
-  const { action, at } = nextStepOf(seedWith(fields))
+function stepOf(fields: Fields): [string, number] {
+  const { seed, context } = seedWith(fields)
+  const { action, at } = nextStepOf(seed, context)
   return [action, Math.round(at)]
 }
 
@@ -38,7 +64,7 @@ describe('the next step of a seed', () => {
     expect(stepOf({ phase: 'opening', presence: 'relayed' })).toEqual(['dial', 61_000])
   })
 
-  test.for<Partial<Seed>>([
+  test.for<Fields>([
     { phase: 'refused', isTemporary: true, peer: 'earlier' },
     { isTemporary: true },
     { phase: 'unusable', isConfigured: true },
@@ -59,7 +85,7 @@ describe('the next step of a seed', () => {
     expect(stepOf({ isConfigured: true, probeCount: 9 })).toEqual(['extra-probe', 61_000])
   })
 
-  test.for<Partial<Seed>>([
+  test.for<Fields>([
     {},
     { isConfigured: true, probeCount: 10 },
     { isConfigured: true, lostAt: 0 },
@@ -74,7 +100,7 @@ describe('the next step of a seed', () => {
 
 describe('the budget of probes', () => {
   /** Returns how often each address is probed in a minute. */
-  function countProbes(seeds: readonly Seed[]): Map<string, number> {
+  function countProbes(seeds: readonly Candidate[]): Map<string, number> {
     const budget = new ProbeBudget()
     const counts = new Map<string, number>()
     for (let now = 100_000; now < 160_000; now += 2) {

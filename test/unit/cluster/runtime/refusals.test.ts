@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { Seed } from '../../../../src/cluster/membership/connectivity/seed.ts'
+import { createSeed, type Seed } from '../../../../src/cluster/membership/connectivity/seed.ts'
 import { Refusals } from '../../../../src/cluster/runtime/refusals.ts'
 import { FaithfulCluster } from '../../../support/virtual-cluster.ts'
 
@@ -13,9 +13,8 @@ function failHandshake(seed: Seed): void {
 
 function configurePeer() {
   const cluster = new FaithfulCluster({ seed: 1 })
-  const seed = new Seed(`/ip4/${host}/tcp/4001`, 0)
-  seed.isConfigured = true
-  const refusals = new Refusals({ seeds: { all: [seed] }, clock: cluster.clock })
+  const seed = createSeed(`/ip4/${host}/tcp/4001`, 0)
+  const refusals = new Refusals({ seeds: { configured: [seed] }, clock: cluster.clock })
   return { cluster, seed, refusals }
 }
 
@@ -33,7 +32,7 @@ describe('a configured peer whose handshake fails', () => {
   test('is awaited for four handshakes, even if its port was closed at first', () => {
     const { seed, refusals } = configurePeer()
     seed.onDialFailed('unanswered', 0)
-    seed.onProbeFailed('refused', seed.responseTimeoutMs, 0)
+    seed.onProbeFailed('refused', seed.responseTimeoutMs, { isTemporary: false }, 0)
     expect(refusals.isDiagnosing).toBe(false)
 
     const isAwaited = Array.from({ length: 4 }, () => {
