@@ -6,6 +6,7 @@
 import type { Node } from '../../cluster/node.ts'
 import { SharedTask } from '../../cluster/waiting.ts'
 import { isLibraryConditionKind, formatConditions, severities } from '../../model/condition.ts'
+import type { OnlyKeys } from '../../model/only-keys.ts'
 import { connectedPeersOf } from '../inspection/connections.ts'
 import { findLeftoverStateWarnings } from '../inspection/leftovers.ts'
 import { findDuplicatePhonesWarning } from '../inspection/duplicate-phones.ts'
@@ -45,6 +46,9 @@ function listMembers(node: Node): schemas.Member[] {
   const members = node.members()
   return members.map((view) => {
     const { facts, roundTripMs = null, ...member } = view
+    // Each remaining field is sent as it is, so it needs a schema.
+    member satisfies OnlyKeys<typeof member, keyof schemas.Member>
+
     const { version = null, page = null, asterisk } = facts
     return {
       ...member,

@@ -11,6 +11,7 @@ import { eventChannelNames } from '../../model/built-in-channels.ts'
 import { normalizeDeviceName } from '../../model/device-name.ts'
 import { parseEntityId } from '../../model/entity-id.ts'
 import { userFeatures } from '../../model/user-features.ts'
+import type { OnlyKeys } from '../../model/only-keys.ts'
 import { readClusterKeys } from './cluster-key.ts'
 import { listSetting, repeatedSetting, singleSetting, type Setting } from './setting-builders.ts'
 import {
@@ -352,6 +353,9 @@ type SettingValueOf<TSetting> = TSetting extends Setting<infer Value> ? Value : 
 export function bridgeSettingsOf({
   asterisk: { mode, username, password, passwordFile, ...others },
 }: Settings): AsteriskSettings {
+  // Each setting needs a field in `AsteriskSettings`, except `user`, which `wiring.ts` applies.
+  others satisfies OnlyKeys<typeof others, keyof AsteriskSettings | 'user'>
+
   const secret = passwordFile?.password ?? password
   const credentials =
     secret === undefined ? undefined : { username: username ?? others.name, password: secret }

@@ -48,7 +48,7 @@ test('a daemon with a cluster key shares states after 6,000 connections', async 
   const neighbour = await startDaemon(t, 'pbx2', '--peer', address)
 
   for (let count = 0; count < 6000; count += 1) {
-    await exchangeNonces(Number(portOf(address)), keyId).catch((cause: unknown) => {
+    await exchangeNonces(portOf(address), keyId).catch((cause: unknown) => {
       throw new Error(`connection ${count + 1} failed:\n${old.log().slice(-1000)}`, { cause })
     })
     // A node accepts 1,000 connections a second from one address.
