@@ -14,7 +14,7 @@ const isLeading = ({ node }: VirtualServer): boolean =>
 async function startServers(seed: number) {
   const cluster = new FaithfulCluster({ seed })
   const all = await cluster.add(servers)
-  await cluster.pass(10_000 + 4000 * cluster.random())
+  await cluster.pass(10_000 + 400 * (seed - 1))
   const leader = all.find(isLeading)!
   return { cluster, leader, others: all.filter((server) => server !== leader) }
 }
@@ -47,4 +47,22 @@ describe.for(seeds)('a leader of sixteen whose cable is pulled, with seed %i,', 
 
     expect(isLeading(leader)).toBe(false)
   })
+})
+
+test('a leader keeps its quorum when other servers return from short outages', async () => {
+  const { cluster, leader, others } = await startServers(1)
+  const lapses: string[] = []
+  leader.node.addEventListener('member', ({ detail }) => {
+    if (!isLeading(leader)) lapses.push(`${detail.name} is ${detail.to}`)
+  })
+
+  // After such an outage, the server suspects all others, and its connections recover one by one.
+  for (const [index, outageMs] of [2500, 2700, 2900, 3100].entries()) {
+    cluster.hub.partition([others[index]!.name])
+    await cluster.pass(outageMs)
+    cluster.hub.heal()
+    await cluster.pass(4000)
+  }
+
+  expect(lapses).toEqual([])
 })
