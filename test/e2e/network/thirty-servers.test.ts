@@ -12,7 +12,10 @@ describe('thirty servers', () => {
   test.runIf(count > 0)(
     'converge when they start together with one seed',
     async (t) => {
-      const options = Array.from({ length: count }, (_, index) => ({ name: `server${index}` }))
+      const options = Array.from({ length: count }, (_, index) => ({
+        name: `server${index}`,
+        clusterKey: new Uint8Array(32),
+      }))
       const servers = await startCluster(t, options)
       await Promise.all(
         servers.map((server, index) =>

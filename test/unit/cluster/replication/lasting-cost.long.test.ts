@@ -118,6 +118,25 @@ describe('memory and disk (invariant 7)', () => {
     expect(heapBytes() - emptyBytes).toBeLessThan(1.4 * filledBytes)
   })
 
+  test('grow by about 300 bytes for each past writer, as the manual says', async () => {
+    const writerCount = 50_000
+    const cluster = new FaithfulCluster({ seed: 1 })
+    const [server] = await addServers(cluster, 1, { channels: [db] })
+    await server.stop()
+    for (let number = 0; number < writerCount; number += 1) {
+      const writer = `021122334455${String(number).padStart(11, '0')}`
+      server.disk.set(`retired/${db}/${writer}/1`, [writer, 1, 1])
+    }
+
+    const stoppedBytes = heapBytes()
+    await server.start()
+    await cluster.pass(5000)
+
+    const bytesPerWriter = (heapBytes() - stoppedBytes) / writerCount
+    expect(bytesPerWriter).toBeGreaterThan(100)
+    expect(bytesPerWriter).toBeLessThan(330)
+  })
+
   test(`stay flat while ${keyCount} keys come and go`, { timeout: 30 * keyCount }, async () => {
     const cluster = new FaithfulCluster({ seed: 1 })
     const [server] = await addServers(cluster, 1, { channels: [db], deletionsMax })
