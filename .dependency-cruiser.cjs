@@ -21,7 +21,9 @@ const folders = {
  */
 const layers = ['network', 'feed', 'storage', 'membership', 'replication', 'inspection', 'runtime']
 const sharedClusterFiles = [
-  'environment',
+  'abort',
+  'clock',
+  'log',
   'event-queue',
   'options',
   'telemetry',

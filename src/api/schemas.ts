@@ -6,7 +6,7 @@
  * field whose value is unknown is sent as null.
  */
 import { Type, type Static, type TOptional, type TProperties, type TSchema } from 'typebox'
-import { logLevels } from '../cluster/environment.ts'
+import { logLevels } from '../cluster/log.ts'
 import {
   conditionKinds,
   severities,

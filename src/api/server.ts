@@ -4,7 +4,8 @@
  * configured.
  */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
-import { sleep, systemClock, type Clock, type Log } from '../cluster/environment.ts'
+import { sleep, systemClock, type Clock } from '../cluster/clock.ts'
+import type { Log } from '../cluster/log.ts'
 import type { Node } from '../cluster/node.ts'
 import type { Symptom } from '../model/condition.ts'
 import { authorise } from './access.ts'

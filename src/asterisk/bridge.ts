@@ -3,14 +3,9 @@
  * Asterisk. The work is done by three reconcilers, one each for device states, mailboxes and AstDB.
  * See `README.md` for the design, and `link/link.ts` for links and markers.
  */
-import {
-  every,
-  guardTimers,
-  systemClock,
-  type Cancel,
-  type Clock,
-  type Log,
-} from '../cluster/environment.ts'
+import type { Cancel } from '../cluster/abort.ts'
+import { every, guardTimers, systemClock, type Clock } from '../cluster/clock.ts'
+import type { Log } from '../cluster/log.ts'
 import { wanTimeoutRangeMs } from '../cluster/membership/liveness/timeouts.ts'
 import type { Node } from '../cluster/node.ts'
 import { formatConditions, type Symptom } from '../model/condition.ts'

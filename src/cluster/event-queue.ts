@@ -7,7 +7,8 @@
  * - Nothing runs after `stop`: paused jobs are abandoned, and new events and jobs are dropped.
  */
 import { LampfieldError } from '../model/error.ts'
-import type { Cancel, Clock } from './environment.ts'
+import type { Cancel } from './abort.ts'
+import type { Clock } from './clock.ts'
 
 /**
  * How long a job may run before it yields to the event loop. Longer time slices would delay

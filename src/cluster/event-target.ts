@@ -3,7 +3,7 @@
  * DOM-style `addEventListener` and `removeEventListener` methods.
  */
 import { aFunction, aSignal, assertArgumentType } from '../model/arguments.ts'
-import { onAbort, throwUncaught, type Cancel } from './environment.ts'
+import { onAbort, throwUncaught, type Cancel } from './abort.ts'
 
 /**
  * The object passed to an event listener. `type` is the event name, and `detail` holds the event's

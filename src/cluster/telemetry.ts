@@ -5,7 +5,8 @@
  */
 import { isNativeError } from 'node:util/types'
 import { messageOf } from '../model/error.ts'
-import type { Clock, Log } from './environment.ts'
+import type { Clock } from './clock.ts'
+import type { Log } from './log.ts'
 
 /**
  * Rate limits for each kind of log line. Most lines are triggered by other nodes, and no peer

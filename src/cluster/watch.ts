@@ -6,7 +6,7 @@
 import type { ClusterState } from '../model/cluster-state.ts'
 import { isGlobPattern, createGlobMatcher } from '../model/name.ts'
 import { deepCopy } from '../model/value.ts'
-import { onAbort, type Cancel } from './environment.ts'
+import { onAbort, type Cancel } from './abort.ts'
 import type { ChangeEvent } from './views.ts'
 
 /** A change yielded by `Node.watch`. */

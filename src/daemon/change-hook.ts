@@ -4,7 +4,8 @@
  */
 import { join } from 'node:path'
 import { RestartFile } from '../asterisk/storage/restart-file.ts'
-import { allSettledOrAborted, type Log } from '../cluster/environment.ts'
+import { allSettledOrAborted } from '../cluster/abort.ts'
+import type { Log } from '../cluster/log.ts'
 import type { Node } from '../cluster/node.ts'
 import { eventChannelNames } from '../model/built-in-channels.ts'
 import { messageOf } from '../model/error.ts'

@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path'
 import { RestartFile } from '../asterisk/storage/restart-file.ts'
-import type { Log } from '../cluster/environment.ts'
+import type { Log } from '../cluster/log.ts'
 
 /**
  * Minimum time that the other servers are asked to wait for this node to restart. A busy server can

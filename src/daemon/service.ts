@@ -6,7 +6,7 @@
 import type { Logger } from 'pino'
 import type { Bridge } from '../asterisk/bridge.ts'
 import { findRemoteAsteriskProblems } from '../asterisk/problems.ts'
-import { pinoLog, type Log, type LogLevel } from '../cluster/environment.ts'
+import { pinoLog, type Log, type LogLevel } from '../cluster/log.ts'
 import type { Node } from '../cluster/node.ts'
 import { createConnectionsMetadata } from '../api/inspection/connections.ts'
 import type { ApiServer } from '../api/server.ts'

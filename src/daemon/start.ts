@@ -5,7 +5,7 @@
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { join } from 'node:path'
-import { pinoLog, type Log } from '../cluster/environment.ts'
+import { pinoLog, type Log } from '../cluster/log.ts'
 import { storeInUseError } from '../cluster/storage/errors.ts'
 import { controlSocketPath } from '../api/client/control-socket.ts'
 import { messageOf } from '../model/error.ts'

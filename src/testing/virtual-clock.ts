@@ -1,5 +1,6 @@
 /** Virtual time and seeded random numbers, which make simulations exactly reproducible. */
-import type { Cancel, Clock } from '../cluster/environment.ts'
+import type { Cancel } from '../cluster/abort.ts'
+import type { Clock } from '../cluster/clock.ts'
 
 interface Task {
   readonly atMs: number

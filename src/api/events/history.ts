@@ -4,7 +4,8 @@
  * no queue of its own. The history also lets an administrator find out why a lamp showed a certain
  * state earlier.
  */
-import { onAbort, type Clock } from '../../cluster/environment.ts'
+import { onAbort } from '../../cluster/abort.ts'
+import type { Clock } from '../../cluster/clock.ts'
 import type { NodeEvent } from '../../cluster/event-target.ts'
 import type { Node } from '../../cluster/node.ts'
 import type { MemberStatus, NodeEvents } from '../../cluster/views.ts'

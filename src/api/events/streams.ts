@@ -4,7 +4,7 @@
  */
 import type { ServerResponse } from 'node:http'
 import { Readable } from 'node:stream'
-import { sleep, type Clock } from '../../cluster/environment.ts'
+import { sleep, type Clock } from '../../cluster/clock.ts'
 import type { Node } from '../../cluster/node.ts'
 import { LampfieldError } from '../../model/error.ts'
 import { createGlobMatcher } from '../../model/name.ts'

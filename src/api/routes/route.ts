@@ -11,7 +11,7 @@ import type {
   RouteShorthandOptions,
 } from 'fastify'
 import { Type } from 'typebox'
-import type { LogLevel } from '../../cluster/environment.ts'
+import type { LogLevel } from '../../cluster/log.ts'
 import type { Node } from '../../cluster/node.ts'
 import { findBuiltInChannel } from '../../model/built-in-channels.ts'
 import type { Hint } from '../../model/hint.ts'

@@ -4,7 +4,9 @@
  * `UserKeyReconciler` for user features such as call forwarding. They share one request queue and
  * one polling timer.
  */
-import { every, type Cancel, type Clock, type Log } from '../../cluster/environment.ts'
+import type { Cancel } from '../../cluster/abort.ts'
+import { every, type Clock } from '../../cluster/clock.ts'
+import type { Log } from '../../cluster/log.ts'
 import type { Node } from '../../cluster/node.ts'
 import { findFeaturesByName, type UserFeature } from '../../model/user-features.ts'
 import type { Link } from '../link/link.ts'

@@ -3,7 +3,8 @@
  * with exponential backoff. A mismatch that persists is reported as a problem, unless it is
  * harmless.
  */
-import type { Cancel, Clock } from '../../cluster/environment.ts'
+import type { Cancel } from '../../cluster/abort.ts'
+import type { Clock } from '../../cluster/clock.ts'
 import type { Problem, ProblemTracker } from '../problems.ts'
 
 /**

@@ -7,7 +7,8 @@
  * idle ── a request is queued ──► busy ── it completes, or times out and is requeued ──► idle
  * ```
  */
-import type { Cancel, Clock } from '../../cluster/environment.ts'
+import type { Cancel } from '../../cluster/abort.ts'
+import type { Clock } from '../../cluster/clock.ts'
 import type { Link } from '../link/link.ts'
 
 const requestTimeoutMs = 5000

@@ -10,7 +10,8 @@
  * A lamp and its key can change in either order, and either can change without the other. When they
  * disagree the key wins, because the key decides how calls are routed.
  */
-import type { Clock, Log } from '../../cluster/environment.ts'
+import type { Clock } from '../../cluster/clock.ts'
+import type { Log } from '../../cluster/log.ts'
 import { isCallTargetKey, type UserFeature } from '../../model/user-features.ts'
 import type { Link } from '../link/link.ts'
 import type { Problem, ProblemTracker } from '../problems.ts'

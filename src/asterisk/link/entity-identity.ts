@@ -2,7 +2,7 @@
  * Makes a node adopt the entity ID of its Asterisk, or reports a conflict if the user has
  * configured a different ID for the node.
  */
-import type { Log } from '../../cluster/environment.ts'
+import type { Log } from '../../cluster/log.ts'
 import { dockerMacAddresses } from '../../cluster/network/identity.ts'
 import type { Node } from '../../cluster/node.ts'
 import type { EntityId } from '../../model/entity-id.ts'

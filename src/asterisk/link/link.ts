@@ -14,7 +14,9 @@
  * any state ── silence ──► absent          any state ── an error response ──► refused
  * ```
  */
-import type { Cancel, Clock, Log } from '../../cluster/environment.ts'
+import type { Cancel } from '../../cluster/abort.ts'
+import type { Clock } from '../../cluster/clock.ts'
+import type { Log } from '../../cluster/log.ts'
 import { nameErrorMessage } from '../../model/name.ts'
 import type { Reconciler, ResendOptions } from '../reconciler/reconciler.ts'
 import { logReport, type Report } from '../reconciler/report.ts'

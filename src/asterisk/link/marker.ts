@@ -5,7 +5,7 @@
  * already queued. This file builds and recognises markers, and decides when one is lost.
  */
 import { randomInt } from 'node:crypto'
-import type { Clock } from '../../cluster/environment.ts'
+import type { Clock } from '../../cluster/clock.ts'
 import type { EntityId } from '../../model/entity-id.ts'
 import { unreportedEntityId, type EventPackage, type StateMessage } from './state-message.ts'
 

@@ -3,7 +3,8 @@
  * states of one device or mailbox are delivered in order, but if the queue grows long, a new state
  * replaces the older ones that are still waiting.
  */
-import type { Cancel, Clock } from '../../cluster/environment.ts'
+import type { Cancel } from '../../cluster/abort.ts'
+import type { Clock } from '../../cluster/clock.ts'
 import { isSuccess } from '../sip/message.ts'
 import { Publication, type PublicationOptions } from '../sip/publication.ts'
 import type { StateMessage } from './state-message.ts'

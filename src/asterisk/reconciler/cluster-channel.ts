@@ -3,7 +3,7 @@
  * publish Asterisk's changes. If the node is not configured to subscribe or publish to that
  * channel, the affected reads return nothing instead of throwing.
  */
-import type { Log } from '../../cluster/environment.ts'
+import type { Log } from '../../cluster/log.ts'
 import type { SetOptions } from '../../cluster/node-arguments.ts'
 import type { Node } from '../../cluster/node.ts'
 import type { EntryView } from '../../cluster/views.ts'

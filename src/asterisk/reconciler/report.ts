@@ -5,7 +5,7 @@
  * or when. The classification follows the rows of the table "What a report means" in
  * `src/asterisk/README.md`.
  */
-import type { Log } from '../../cluster/environment.ts'
+import type { Log } from '../../cluster/log.ts'
 import type { KeyRecord } from './ledger.ts'
 
 /** Asterisk's report of the value that it has for one key. */

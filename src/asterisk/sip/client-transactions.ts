@@ -4,7 +4,8 @@
  * down, and cancels the request.
  */
 import { randomUUID } from 'node:crypto'
-import type { Cancel, Clock } from '../../cluster/environment.ts'
+import type { Cancel } from '../../cluster/abort.ts'
+import type { Clock } from '../../cluster/clock.ts'
 import { formatAddress, type Address } from '../settings.ts'
 import { formatSip, headerOf, type SipRequest, type SipResponse } from './message.ts'
 

@@ -5,7 +5,8 @@
  */
 import { lookup } from 'node:dns/promises'
 import { BlockList, isIP } from 'node:net'
-import type { Cancel, Clock } from '../../cluster/environment.ts'
+import type { Cancel } from '../../cluster/abort.ts'
+import type { Clock } from '../../cluster/clock.ts'
 import { readInterfaceTable } from '../../cluster/network/interfaces.ts'
 import type { Node } from '../../cluster/node.ts'
 import type { Udp, UdpSocket } from './udp.ts'

@@ -4,7 +4,7 @@
  * response carries a new entity tag (SIP-ETag) that the next request must present.
  */
 import { randomUUID } from 'node:crypto'
-import type { Cancel } from '../../cluster/environment.ts'
+import type { Cancel } from '../../cluster/abort.ts'
 import type { Credentials } from '../settings.ts'
 import { createAuthorizationHeader, isNonceStale } from './digest.ts'
 import {

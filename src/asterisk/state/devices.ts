@@ -4,7 +4,8 @@
  * routes each event to `LocalDevices` for this server's states, or to `RemoteDevices` for the
  * states of other servers.
  */
-import { sleep, type Clock, type Log } from '../../cluster/environment.ts'
+import { sleep, type Clock } from '../../cluster/clock.ts'
+import type { Log } from '../../cluster/log.ts'
 import type { Node } from '../../cluster/node.ts'
 import type { NightMode } from '../astdb/night-mode.ts'
 import type { EntityIdentity } from '../link/entity-identity.ts'

@@ -7,7 +7,7 @@
  *   as `DAHDI/1`.
  * - `Pause:200`, while the user is paused in a call queue.
  */
-import type { Log } from '../../cluster/environment.ts'
+import type { Log } from '../../cluster/log.ts'
 import type { Node } from '../../cluster/node.ts'
 import { combineDeviceStates, type DeviceState } from '../../model/device-state.ts'
 import {

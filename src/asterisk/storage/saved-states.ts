@@ -2,7 +2,8 @@
  * Saves the local Asterisk's device states across a planned restart of the node, because Asterisk
  * can take several seconds to report them again.
  */
-import type { Clock, Log } from '../../cluster/environment.ts'
+import type { Clock } from '../../cluster/clock.ts'
+import type { Log } from '../../cluster/log.ts'
 import type { DeviceState } from '../../model/device-state.ts'
 import type { Files } from './files.ts'
 import { RestartFile } from './restart-file.ts'

@@ -4,7 +4,8 @@
  * cluster key.
  */
 import { BlockList, isIP } from 'node:net'
-import type { Clock, Log } from '../environment.ts'
+import type { Clock } from '../clock.ts'
+import type { Log } from '../log.ts'
 import { hostOf } from './address.ts'
 import { resolveName } from './resolver.ts'
 

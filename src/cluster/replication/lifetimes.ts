@@ -2,7 +2,8 @@
  * Keeps the timers and abort listeners for values that this node's application has set with a time
  * to live or an `AbortSignal`. When one fires, a callback lets `LocalWriter` remove the value.
  */
-import { onAbort, type Cancel, type Clock } from '../environment.ts'
+import { onAbort, type Cancel } from '../abort.ts'
+import type { Clock } from '../clock.ts'
 import { channelKeyIdOf, type ChannelKey } from '../feed/segment.ts'
 import type { ExpiryTimers } from './expiry-timers.ts'
 

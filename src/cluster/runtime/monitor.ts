@@ -11,7 +11,7 @@ import {
   type Condition,
   type Symptom,
 } from '../../model/condition.ts'
-import type { Cancel } from '../environment.ts'
+import type { Cancel } from '../abort.ts'
 import { absenceSymptomsOf, readinessSymptomsOf } from '../inspection/alarms/absences.ts'
 import { toAlarm, alarmSymptomsOf } from '../inspection/alarms/alarms.ts'
 import type { InspectedNode } from '../inspection/inspected.ts'

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { ClassicLevel } from 'classic-level'
 import { LampfieldError } from '../../model/error.ts'
-import type { Log } from '../environment.ts'
+import type { Log } from '../log.ts'
 import { version } from '../version.ts'
 import { StoreClaim } from './claim.ts'
 import {

@@ -3,7 +3,8 @@
  * and of the dialplan that `lampfield asterisk setup` installs.
  */
 import { systemUdp, type Udp, type UdpSocket } from '../../../src/asterisk/sip/udp.ts'
-import { systemClock, type Cancel, type Clock } from '../../../src/cluster/environment.ts'
+import type { Cancel } from '../../../src/cluster/abort.ts'
+import { systemClock, type Clock } from '../../../src/cluster/clock.ts'
 import { combineDeviceStates, type DeviceState } from '../../../src/model/device-state.ts'
 import { freePort } from '../machine.ts'
 

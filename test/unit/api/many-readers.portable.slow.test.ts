@@ -4,7 +4,7 @@ import { Agent, get, type IncomingMessage, type RequestOptions } from 'node:http
 import { text } from 'node:stream/consumers'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { controlSocketPath } from '../../../src/api/client/control-socket.ts'
-import { systemClock, type Clock } from '../../../src/cluster/environment.ts'
+import { systemClock, type Clock } from '../../../src/cluster/clock.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
 
 async function open(url: string, options: RequestOptions = {}): Promise<IncomingMessage> {

@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from 'vitest'
 import { publishUserDevices } from '../../../src/asterisk/state/user-devices.ts'
-import { silentLog } from '../../../src/cluster/environment.ts'
+import { silentLog } from '../../../src/cluster/log.ts'
 import type { DeviceState } from '../../../src/index.ts'
 import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
 import { waitUntilAllAlive } from '../../support/virtual-wait.ts'

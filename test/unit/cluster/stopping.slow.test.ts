@@ -6,7 +6,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { createNode, type Node } from 'lampfield'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { watchdogIntervalMs } from '../../../src/daemon/systemd.ts'
-import { silentLog, systemClock } from '../../../src/cluster/environment.ts'
+import { systemClock } from '../../../src/cluster/clock.ts'
+import { silentLog } from '../../../src/cluster/log.ts'
 
 const db = 'shared_db'
 const options = { mdns: false, listen: ['127.0.0.1:0'], channels: [db], clusterKey: [] }

@@ -1,6 +1,6 @@
 import type { Node } from 'lampfield'
 import { describe, expect, test } from 'vitest'
-import { silentLog } from '../../../src/cluster/environment.ts'
+import { silentLog } from '../../../src/cluster/log.ts'
 import { AlarmHook } from '../../../src/daemon/alarm-hook.ts'
 import { readConfiguration } from '../../../src/daemon/configuration/configuration.ts'
 import { HookRunner } from '../../../src/daemon/hook-runner.ts'

@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test, vi } from 'vitest'
-import { silentLog } from '../../../src/cluster/environment.ts'
+import { silentLog } from '../../../src/cluster/log.ts'
 import { notifySystemd } from '../../../src/daemon/systemd.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 

@@ -5,7 +5,7 @@
  */
 import { conditionKinds, formatConditions } from '../../../model/condition.ts'
 import type { EntityId } from '../../../model/entity-id.ts'
-import { sleep } from '../../environment.ts'
+import { sleep } from '../../clock.ts'
 import { isLive } from '../../membership/liveness/health.ts'
 import {
   isDescribed,

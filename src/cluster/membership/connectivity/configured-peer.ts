@@ -1,5 +1,5 @@
 /** Resolves the host names in the `peers` option, and looks them up again from time to time. */
-import type { Clock } from '../../environment.ts'
+import type { Clock } from '../../clock.ts'
 import { isDnsAddress } from '../../network/address.ts'
 import type { Network } from '../../network/network.ts'
 import type { Telemetry } from '../../telemetry.ts'

@@ -4,14 +4,8 @@
  * missed one update skips the following updates. This node therefore keeps running, and syncing
  * with its neighbours, until they acknowledge the values or a timeout expires.
  */
-import {
-  maxTimerDelayMs,
-  every,
-  sleep,
-  allSettledOrAborted,
-  type Cancel,
-  type Clock,
-} from '../../environment.ts'
+import { allSettledOrAborted, type Cancel } from '../../abort.ts'
+import { maxTimerDelayMs, every, sleep, type Clock } from '../../clock.ts'
 import type { Seeds } from '../../membership/connectivity/seeds.ts'
 import { isLive } from '../../membership/liveness/health.ts'
 import type { Member } from '../../membership/member.ts'

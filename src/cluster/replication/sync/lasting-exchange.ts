@@ -17,7 +17,7 @@ import {
   type Ttl,
   type Version,
 } from '../../../model/crdt/version.ts'
-import type { Clock } from '../../environment.ts'
+import type { Clock } from '../../clock.ts'
 import type { Work } from '../../event-queue.ts'
 import { decodeUntrusted } from '../../feed/codec.ts'
 import {

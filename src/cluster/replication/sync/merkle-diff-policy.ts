@@ -17,7 +17,7 @@
  * that the omitted groups are equal.
  */
 import { ChecksumDifferences } from '../../../model/crdt/checksum-differences.ts'
-import type { Clock } from '../../environment.ts'
+import type { Clock } from '../../clock.ts'
 import type { Member } from '../../membership/member.ts'
 import type { Memberlist } from '../../membership/memberlist.ts'
 import type { SyncTrigger } from '../events.ts'

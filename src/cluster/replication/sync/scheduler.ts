@@ -2,7 +2,8 @@
  * Schedules this node's background syncs: it decides when each one runs, and with which peer. Syncs
  * are sufficient on their own to make a connected cluster converge.
  */
-import type { Cancel, Clock } from '../../environment.ts'
+import type { Cancel } from '../../abort.ts'
+import type { Clock } from '../../clock.ts'
 import type { FailureDetector } from '../../membership/liveness/failure-detector.ts'
 import { clockOffsetOf, type Member } from '../../membership/member.ts'
 import type { Memberlist } from '../../membership/memberlist.ts'

@@ -1,6 +1,6 @@
 /** Tests when a dead incarnation is removed, because another with its entity ID has replaced it. */
 import { expect, test } from 'vitest'
-import { systemClock } from '../../../../src/cluster/environment.ts'
+import { systemClock } from '../../../../src/cluster/clock.ts'
 import type { OwnFeed } from '../../../../src/cluster/feed/own-feed.ts'
 import { Departures } from '../../../../src/cluster/membership/departures.ts'
 import type { FailureDetector } from '../../../../src/cluster/membership/liveness/failure-detector.ts'

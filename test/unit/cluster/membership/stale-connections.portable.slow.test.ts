@@ -1,7 +1,8 @@
 /** Tests connections that only partly work or that deliver their messages late. */
 import type { Topology } from '@libp2p/interface'
 import { describe, expect, test, vi } from 'vitest'
-import { silentLog, systemClock } from '../../../../src/cluster/environment.ts'
+import { systemClock } from '../../../../src/cluster/clock.ts'
+import { silentLog } from '../../../../src/cluster/log.ts'
 import { GossipStreams } from '../../../../src/cluster/network/workarounds/gossip-streams.ts'
 import { Telemetry } from '../../../../src/cluster/telemetry.ts'
 import { addServers, FaithfulCluster } from '../../../support/virtual-cluster.ts'

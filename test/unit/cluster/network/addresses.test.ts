@@ -1,7 +1,7 @@
 /** Tests that an address from outside is used only if it can be dialled. */
 import { createNode, type NodeOptions } from 'lampfield'
 import { describe, expect, test } from 'vitest'
-import { silentLog } from '../../../../src/cluster/environment.ts'
+import { silentLog } from '../../../../src/cluster/log.ts'
 import { Libp2pNetwork } from '../../../../src/cluster/network/libp2p-network.ts'
 import { ObservedHosts } from '../../../../src/cluster/network/observed-hosts.ts'
 import { resolveDnsAddress } from '../../../../src/cluster/network/resolver.ts'
