@@ -107,6 +107,8 @@ export class Link {
 
   /** Whether reports have been lost since the last handshake. */
   #hasLostReports = false
+  /** Whether a marker has returned since Asterisk last connected. If so, no filter blocks markers. */
+  #hadRoundTrip = false
   /** The number of repairs since the link was last in step. */
   #repairCount = 0
   /**
@@ -143,6 +145,11 @@ export class Link {
 
   get state(): LinkState {
     return this.#state
+  }
+
+  /** Whether Asterisk may have been unable to send a recent report, as opposed to filtering it. */
+  get mayHaveLostReports(): boolean {
+    return this.#hasLostReports || (this.#hadRoundTrip && !this.hasRoundTrip)
   }
 
   get isInStep(): boolean {
@@ -389,6 +396,7 @@ export class Link {
     const refresh = { type: 'refresh', eid: identity.asteriskId } as const
     this.#markerId = newMarkerId()
     this.#hasLostReports = false
+    this.#hadRoundTrip &&= options.hasKeptStates === true
     this.#sendControlMessage(
       this.#mustRequestAllStates ? refresh : createSilentMarker(event),
       () => {
@@ -445,6 +453,7 @@ export class Link {
     const { callbacks } = this.#pendingMarker
     this.#pendingMarker = undefined
     this.hasRoundTrip = result === 'returned'
+    this.#hadRoundTrip ||= this.hasRoundTrip
     // The marker may still come back. Use a new ID from now on, so that the late marker is not
     // mistaken for the next one.
     if (result === 'lost') this.#markerId = newMarkerId()

@@ -266,9 +266,12 @@ export class LocalDevices {
 
     const onMarker = (): void => {
       if (!this.#ledger.acknowledge(device, expectedEchoes)) return
-      // Asterisk has now processed the state, even if it filtered the echo or could not send it.
-      // With the old state on record, the next catch-up would mistake this one for a change.
+      // Asterisk has now processed the state. If it sent no report, it may be ignoring this device,
+      // and reconciling again would resend the same state forever.
       const wasReported = this.#reportedSinceSent.delete(device)
+      if (!wasReported && !link.mayHaveLostReports) return
+
+      // If the echo was lost, the next catch-up must not mistake this state for a change.
       if (!wasReported) this.#recordObservedState(device, state)
       this.reconcile(device)
     }

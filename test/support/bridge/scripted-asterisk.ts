@@ -109,6 +109,8 @@ export class ScriptedAsterisk {
    * pjsip.conf.
    */
   filter = /./
+  /** Like `device_state_filter` of an inbound publication: other devices get a 200, and no effect. */
+  inboundFilter = /./
   /** Whether the dialplan has the extensions that the setup adds for the `follow` setting. */
   hasFollowDialplan = true
   /** The features in the `follow` setting, whose AstDB keys the dialplan reads in a batch. */
@@ -548,6 +550,8 @@ export class ScriptedAsterisk {
       }
       if (isOwn) this.#publishMailbox(body.uniqueid, body)
       else this.mailboxes.set(body.uniqueid, { old: body.old, new: body.new, eid: body.eid })
+    } else if (!this.inboundFilter.test(body.device)) {
+      return
     } else if (body.cachable === 1) {
       this.receivedStates.push(`${body.device} ${body.state}`)
       if (isOwn) this.#setOwn(body.device, body.state)

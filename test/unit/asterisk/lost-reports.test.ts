@@ -201,3 +201,24 @@ test('the entity tag, of which Asterisk keeps every copy, has one character', as
 
   expect(tags).toEqual([expect.stringMatching(/^\w$/)])
 })
+
+describe('a switch that Asterisk ignores is not taken for a lost echo', () => {
+  test.for([/^PJSIP/, /^PJSIP|lampfield-mark/])('with the inbound filter %s', async (filter) => {
+    const [cluster, a, b] = await startSitePair({ latestDevices: ['Custom:night'] })
+    b.asterisk.set('Custom:night', 'NOT_INUSE')
+    await cluster.pass(1000)
+    await b.stopNode({ returns: true })
+    b.asterisk.inboundFilter = filter
+    await b.startNode()
+    await cluster.pass(15_000)
+
+    a.asterisk.set('Custom:night', 'INUSE')
+    await cluster.pass(10_000)
+    await b.stopNode({ returns: true })
+    await b.startNode()
+    await cluster.pass(15_000)
+
+    expect(b.asterisk.device('Custom:night')).toBe('NOT_INUSE')
+    expect(a.asterisk.device('Custom:night')).toBe('INUSE')
+  })
+})
