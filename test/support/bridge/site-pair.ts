@@ -1,3 +1,4 @@
+import type { AsteriskSettings } from '../../../src/asterisk/settings.ts'
 import type { NodeOptions } from '../../../src/cluster/options.ts'
 import type { VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
 import { startVirtualCluster } from '../virtual-cluster.ts'
@@ -9,11 +10,12 @@ import { VirtualSite } from './virtual-site.ts'
  */
 export async function startSitePair(
   options?: NodeOptions,
+  settings?: Partial<AsteriskSettings>,
 ): Promise<[VirtualCluster, VirtualSite, VirtualSite]> {
   const [cluster, first, second] = await startVirtualCluster(2, options)
   for (const server of [first, second]) await server.stop()
 
-  const sites = [new VirtualSite(first), new VirtualSite(second)] as const
+  const sites = [new VirtualSite(first, settings), new VirtualSite(second, settings)] as const
   for (const site of sites) {
     await site.asterisk.start()
     await site.startNode()

@@ -182,6 +182,33 @@ describe('the lamps of deleted mailboxes', () => {
     expect(litMailboxesOf(b)).toEqual([])
   })
 
+  test('stay on if the mailboxes are only unknown to a node that has lost its store', async () => {
+    const [cluster, , b] = await startWithLitLamps()
+    await b.stopNode()
+    b.server.disk.clear()
+    cluster.hub.partition([b.server.name])
+
+    await b.startNode()
+    await cluster.pass(20_000)
+
+    expect(litMailboxesOf(b)).toEqual(mailboxes)
+  })
+
+  test('stay on if Asterisk itself reports messages in shared storage', async () => {
+    const [cluster, a, b] = await startSitePair(undefined, { mailboxStorage: 'shared' })
+    a.asterisk.setMailbox('100@default', 2)
+    await cluster.pass(8000)
+    for (const { asterisk } of [a, b]) asterisk.kill()
+    await cluster.pass(8000)
+    await a.node.unset('mwi', '100@default')
+
+    b.asterisk.spool.set('100@default', { new: 2, old: 0 })
+    await b.asterisk.start()
+    await cluster.pass(20_000)
+
+    expect(b.asterisk.hasMessageWaiting('100@default')).toBe(true)
+  })
+
   test('are cleared once, and not again at the next start', async () => {
     const [cluster, a, b] = await startWithLitLamps()
     deleteMailboxes(a)
