@@ -5,8 +5,9 @@
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import { isCustomDevice } from '../../model/name.ts'
-import type { EntryEvent, History } from '../../api/schemas.ts'
+import type { History } from '../../api/schemas.ts'
 import { useQuery } from '../api.ts'
+import { reportsWithoutRepetitions } from '../lamp-history.ts'
 import type { LiveCluster } from '../live-cluster.ts'
 import { stateColourStyle, StateIcon, IsolatedText } from '../marks.tsx'
 import { formatTime, formatExpiryNote, formatShortTime, stateLabelOf } from '../format.ts'
@@ -82,16 +83,6 @@ export function ExplainDialog({ device, live, onClose }: ExplainDialogProps): JS
   )
 }
 
-/** Omits each report that repeats the previous value of its server. Takes the oldest one first. */
-function withoutRepetitions(reports: readonly EntryEvent[]): EntryEvent[] {
-  const lastValues = new Map<string, unknown>()
-  return reports.filter(({ entity, value }) => {
-    const isRepetition = lastValues.get(entity) === value
-    lastValues.set(entity, value)
-    return !isRepetition
-  })
-}
-
 /**
  * Renders a device's state over time as a coloured bar, followed by the list of what each server
  * reported.
@@ -112,9 +103,7 @@ function Timeline({
   for (const { timestamp, after } of changes) {
     intervals.push({ from: Date.parse(timestamp), state: after })
   }
-  const reports = withoutRepetitions(events.filter((event) => event.type === 'entry'))
-    .reverse()
-    .slice(0, maxReportsShown)
+  const reports = reportsWithoutRepetitions(events).reverse().slice(0, maxReportsShown)
   return (
     <section id="history">
       <h3>
