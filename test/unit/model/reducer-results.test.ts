@@ -39,6 +39,7 @@ describe('the result of a reducer', () => {
   test('causes no warning if JSON shows its changes', async () => {
     const warnings = await warningsOf('visible', (names) => ({
       empty: [{}, [], null, Object.create(null), new Uint8Array()],
+      constant: [/a/, new Error('no room')],
       since: new Date(names.length),
       room: new Room(names),
     }))
