@@ -3,15 +3,8 @@
  * pair shares its entity ID on purpose, and is not a conflict.
  */
 import type { EntityId } from '../../../model/entity-id.ts'
-import { isStandby, type Member } from '../member.ts'
+import { isStandby, minOverlapMs, type Member } from '../member.ts'
 import { outranks } from './election.ts'
-
-/**
- * Two incarnations with the same entity ID count as running concurrently if the older one still
- * shows signs of life this long after the newer one appeared. A shorter overlap can be an ordinary
- * restart.
- */
-export const minOverlapMs = 1000
 
 /**
  * During a failover, a pair can briefly have no standby. The replaced server gets this long to

@@ -5,8 +5,7 @@
  */
 import type { Partner } from '../description.ts'
 import { isLive } from '../liveness/health.ts'
-import { isDescribed, isStandby, type Member } from '../member.ts'
-import { minOverlapMs } from './conflicts.ts'
+import { isDescribed, isStandby, minOverlapMs, type Member } from '../member.ts'
 
 /**
  * Returns this node's partner, or undefined if there is none. A running node with the same entity

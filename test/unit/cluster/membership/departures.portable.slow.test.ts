@@ -31,6 +31,24 @@ describe('a server that returns as a standby, and then takes another entity ID,'
     expect(await cluster.letRun(viewer.node.check())).toMatchObject({ agreed: true })
   })
 
+  test('is listed once if it returns across a WAN link before it has timed out', async () => {
+    const cluster = new FaithfulCluster({ seed: 1 })
+    cluster.hub.line(['server2'], { roundTripMs: 40 })
+    const [viewer] = await addServers(cluster, 1)
+    const [branch] = await addServers(cluster, 1, { peers: [viewer.name] })
+    await cluster.pass(5000)
+    branch.kill({ power: true })
+    await cluster.pass(1000)
+
+    await startAsStandby(branch)
+    await cluster.pass(3000)
+    await branch.node.useEntity(entityIdOf(77))
+    branch.node.standBy(false)
+    await cluster.pass(30_000)
+
+    expect(statusesOf(viewer, branch.name)).toEqual(['alive'])
+  })
+
   test('is no longer dialled at its old address', async () => {
     const cluster = new FaithfulCluster({ seed: 1 })
     const [viewer, old] = await addServers(cluster, 2)
@@ -48,6 +66,30 @@ describe('a server that returns as a standby, and then takes another entity ID,'
     await cluster.pass(10_000)
 
     expect(probes).not.toHaveBeenCalled()
+  })
+})
+
+describe('a clone that starts as a standby, and then takes its own entity ID,', () => {
+  test.for([
+    { name: 'clone', diesFirst: true },
+    { name: 'server2', diesFirst: false },
+  ])('does not hide the death of its original: %o', async ({ name, diesFirst }) => {
+    const cluster = new FaithfulCluster({ seed: 1 })
+    const [viewer, original] = await addServers(cluster, 2)
+    const { entity: entityId, peer } = original.node
+    await cluster.pass(5000)
+    if (diesFirst) original.kill({ power: true })
+    await cluster.pass(5000)
+
+    const clone = new VirtualServer(cluster, 'clone', { name, entityId })
+    await startAsStandby(clone)
+    await cluster.pass(5000)
+    await clone.node.useEntity(entityIdOf(77))
+    await cluster.pass(5000)
+    if (!diesFirst) original.kill({ power: true })
+    await cluster.pass(5000)
+
+    expect(viewer.node.members()).toContainEqual(expect.objectContaining({ peer, status: 'dead' }))
   })
 })
 
