@@ -72,3 +72,17 @@ describe.for(channels)('a listing of %s has each key once', (channel) => {
     expect(listed).toEqual(keys)
   })
 })
+
+test('a listing has the entries of a server that restarts, if another has the same keys', async () => {
+  const [cluster, reader, writer] = await startVirtualCluster(2)
+  for (const { node } of [reader, writer]) await setAll(node, 'device_state', 'INUSE')
+  await cluster.pass(100)
+
+  const listed = await listWithPause(reader.node, 'device_state', async () => {
+    await writer.stop({ returnMs: 10_000 })
+    await writer.start({ prepare: () => setAll(writer.node, 'device_state', 'BUSY') })
+    await cluster.pass(5000)
+  })
+
+  expect(listed).toEqual([...keys, ...keys].sort())
+})
