@@ -8,14 +8,11 @@ import {
   type Sizes,
   type Suite,
 } from '../../harness/suite.ts'
-import { withTimeout } from '../../harness/time.ts'
 import { costColumns, measureCluster as measureRealCluster } from '../cost/scale.ts'
 import type { Emulation, Report } from './fleet/main.ts'
 
 const defaultKeys = 10
 const maxCalibrationNodes = 16
-/** The real time that a `--readme` run allows for one cluster, so that it ends and publishes. */
-const publishedLimitMs = 15 * 60_000
 /** One heap holds all nodes. A large young generation makes its collections rare. */
 const heapOptions = ['--max-old-space-size=8000', '--max-semi-space-size=64']
 
@@ -98,7 +95,7 @@ async function measureChangeCost(
 
 /** Emulates one cluster in a new process, because the emulation replaces parts of Node.js. */
 async function emulate(
-  { lampfield, sizes: { keys = defaultKeys, isPublished } }: Bench,
+  { lampfield, sizes: { keys = defaultKeys } }: Bench,
   row: Pick<Row, 'add'>,
   settings: Omit<Emulation, 'lampfield' | 'keys'>,
 ): Promise<void> {
@@ -119,7 +116,7 @@ async function emulate(
   })
 
   try {
-    await (isPublished ? withTimeout(publishedLimitMs, 'the emulation', ended) : ended)
+    await ended
   } finally {
     child.kill('SIGKILL')
   }
