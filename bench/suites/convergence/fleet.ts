@@ -1,4 +1,4 @@
-import { fork } from 'node:child_process'
+import { execFileSync, fork } from 'node:child_process'
 import { join } from 'node:path'
 import {
   formatCount,
@@ -13,8 +13,25 @@ import type { Emulation, Report } from './fleet/main.ts'
 
 const defaultKeys = 10
 const maxCalibrationNodes = 16
-/** One heap holds all nodes. A large young generation makes its collections rare. */
-const heapOptions = ['--max-old-space-size=8000', '--max-semi-space-size=64']
+
+/**
+ * One heap holds all nodes, and no host must pay for collecting it. These options make collections
+ * rare, and make each a single pause, which `task-meter.ts` can recognise. The steps of incremental
+ * marking would pass for work of a host, and stall it for seconds.
+ */
+function heapOptions(): string[] {
+  const options = [
+    '--no-incremental-marking',
+    '--initial-old-space-size=3000',
+    '--max-old-space-size=8000',
+    '--max-semi-space-size=64',
+  ]
+
+  // Without this, each 64 MB of buffers causes a full collection. Node.js 20 lacks the option.
+  const forBuffers = '--external-memory-accounted-in-global-limit'
+  const supported = execFileSync(process.execPath, ['--v8-options'], { encoding: 'utf8' })
+  return supported.includes(forBuffers) ? [...options, forBuffers] : options
+}
 
 const nodeCountsOf = ({ nodes = [25, 50, 100] }: Sizes): readonly number[] => nodes
 
@@ -101,7 +118,7 @@ async function emulate(
 ): Promise<void> {
   const emulation: Emulation = { ...settings, lampfield, keys }
   const child = fork(join(import.meta.dirname, 'fleet/main.ts'), [JSON.stringify(emulation)], {
-    execArgv: [...process.execArgv, ...heapOptions],
+    execArgv: [...process.execArgv, ...heapOptions()],
   })
 
   const ended = new Promise<void>((resolve, reject) => {
