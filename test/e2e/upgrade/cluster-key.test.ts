@@ -11,7 +11,12 @@ import { makeTempDirectory } from '../../support/machine.ts'
 import { revisions, type Release } from '../../support/releases.ts'
 
 const directory = makeTempDirectory()
-const [oldKey, newKey] = [randomBytes(32).toString('hex'), randomBytes(32).toString('hex')]
+const [oldKey, newKey] = [createKey(), createKey()]
+
+/** Returns a key with the two header lines that 0.2 requires. */
+function createKey(): string {
+  return `/key/swarm/psk/1.0.0/\n/base16/\n${randomBytes(32).toString('hex')}`
+}
 
 async function startDaemon(
   t: TestContext,
