@@ -52,13 +52,14 @@ describe('a rolling update without persistent disks', () => {
       await waitUntilAllAlive(cluster)
       await servers[0]!.node.set('device_state', 'Custom:night', 'INUSE')
       for (let step = 1; step <= 30 * count; step += 1) {
-        // The loss in the last step may have closed a connection, and a stopping node waits only for
-        // its neighbours.
+        // The loss in the last step may have closed a connection.
         await waitUntil(cluster, () => areAllConnected(servers), 30_000, 5)
         const [old, [replacement]] = [servers.shift()!, await cluster.add(1, options)]
         servers.push(replacement!)
         await waitUntil(cluster, () => replacement!.node.hasJoined(), 30_000, 5)
         expect(replacement!.node.get('device_state', 'Custom:night'), `step ${step}`).toBe('INUSE')
+        // A node can join before it is connected to all, and a stop waits only for neighbours.
+        await waitUntil(cluster, () => areAllConnected([old, ...servers]), 30_000, 5)
         const lost = collectLostNeighbours(old, servers)
         cluster.hub.loss = 0.3
         await old.node.set('mwi', '100@default', { newMessages: step, oldMessages: 0 })
