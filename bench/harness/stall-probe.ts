@@ -15,7 +15,11 @@ export interface ThreadCost {
  */
 export const stallProbeSource = `
   const { readFileSync } = process.getBuiltinModule('node:fs')
-  const readMs = () => parseInt(readFileSync('/proc/thread-self/schedstat', 'latin1')) / 1e6
+  const readMs = () => {
+    // This call makes the kernel bring the thread's counter up to date.
+    process.cpuUsage()
+    return parseInt(readFileSync('/proc/thread-self/schedstat', 'latin1')) / 1e6
+  }
   const firstMs = readMs()
   let lastMs = firstMs
   let stallMs = 0

@@ -11,7 +11,7 @@ const samplesOfRead = 3
 export type Probe = () => Promise<() => Promise<ThreadCost>>
 
 export const probeThisProcess: Probe = async () => {
-  // The kernel brings a thread's time up to date when the thread sleeps.
+  // The pauses let queued callbacks run, so that they count for the operation that caused them.
   await sleep(1)
   const stop = startStallProbe()
   return async () => {
