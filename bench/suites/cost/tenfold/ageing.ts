@@ -31,7 +31,11 @@ export async function measureConnections(
     '6,000 connections with the key',
     6000,
     async (daemon, from, to) => {
-      for (let index = from; index < to; index += 1) await exchangeNonces(host)
+      for (let index = from; index < to; index += 1) {
+        await exchangeNonces(host)
+        // A node accepts 1,000 connections a second from one address.
+        if (index % 10 === 0) await sleep(15)
+      }
 
       // A daemon that can no longer create ciphers would look healthy, so a whole node must join too.
       await using nodes = createNodes()
