@@ -1,5 +1,5 @@
 /** Tests the web UI of a daemon that already has as many event streams as it allows. */
-import { chromium } from 'playwright-core'
+import { chromium, type Page, type Request } from 'playwright-core'
 import { expect, onTestFinished, test } from 'vitest'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
@@ -15,22 +15,18 @@ test.runIf(hasPrerequisites('chromium'))(
     const browser = await chromium.launch({ executablePath: '/usr/bin/chromium' })
     onTestFinished(() => browser.close())
     const page = await browser.newPage()
-    await page.clock.install()
+    const passSeconds = await takeOverClock(page)
 
     let streamRequests = 0
     page.on('request', (request) => {
       if (request.resourceType() === 'eventsource') streamRequests += 1
     })
     await page.goto(served.url)
+    await passSeconds(2)
     await page.getByRole('alert').getByText('64 event streams are open').waitFor()
 
-    // Pauses of 5, 10, 20 and 40 seconds leave room for three more attempts in a minute.
-    const passSeconds = async (seconds: number): Promise<void> => {
-      for (let passed = 0; passed < seconds; passed += 2) {
-        await page.clock.runFor(2000)
-        await page.evaluate(`fetch('/healthz').then(() => fetch('/healthz')).then(() => {})`)
-      }
-    }
+    // The first poll may repeat the first attempt. After that, pauses of 5, 10, 20 and 40 seconds
+    // leave room for three more attempts in a minute.
     await passSeconds(60)
     expect(streamRequests).toBeGreaterThan(1)
     expect(streamRequests).toBeLessThanOrEqual(5)
@@ -42,3 +38,39 @@ test.runIf(hasPrerequisites('chromium'))(
     expect(await page.getByRole('alert').count()).toBe(0)
   },
 )
+
+/**
+ * Stops the clock of a page, and returns a function that advances it. Time passes only while no
+ * request is waiting for its response. Otherwise a response that takes milliseconds on a busy
+ * machine would take seconds for the page, and be overtaken by its polls and timeouts.
+ */
+async function takeOverClock(page: Page): Promise<(seconds: number) => Promise<void>> {
+  await page.clock.install({ time: Date.now() - 600_000 })
+  await page.clock.pauseAt(Date.now())
+
+  const unanswered = new Set<Request>()
+  let requestCount = 0
+  page.on('request', (request) => {
+    if (request.url().endsWith('/healthz')) return
+    unanswered.add(request)
+    requestCount += 1
+  })
+  page.on('response', (response) => unanswered.delete(response.request()))
+  page.on('requestfailed', (request) => unanswered.delete(request))
+
+  const waitUntilIdle = async (): Promise<void> => {
+    let countBefore: number | undefined
+    do {
+      countBefore = unanswered.size === 0 ? requestCount : undefined
+      // Two round trips let the page read its responses, and send the requests that follow.
+      await page.evaluate(`fetch('/healthz').then(() => fetch('/healthz')).then(() => {})`)
+    } while (requestCount !== countBefore)
+  }
+
+  return async (seconds) => {
+    for (let passed = 0; passed < seconds; passed += 1) {
+      await page.clock.runFor(1000)
+      await waitUntilIdle()
+    }
+  }
+}
