@@ -19,10 +19,15 @@ const areAllConnected = (servers: readonly VirtualServer[]): boolean =>
     ),
   )
 
-/** Returns a set that collects the peer IDs of the neighbours that a server loses before its goodbye. */
-function collectLostNeighbours(leaving: VirtualServer, others: readonly VirtualServer[]) {
-  const lost = new Set<string>()
+/**
+ * Returns a set that collects the peer IDs of the servers that a stopping server does not wait for:
+ * those that are not its neighbours yet, and those that it loses before its goodbye.
+ */
+function collectUnreached(leaving: VirtualServer, others: readonly VirtualServer[]) {
   const { name, network } = leaving
+  const unreached = new Set(
+    others.map(({ node }) => node.peer).filter((peer) => !network.neighbours.has(peer)),
+  )
   const hasSaidGoodbye = (): boolean =>
     others.some(({ node }) => node.members().some((m) => m.name === name && m.status === 'left'))
 
@@ -30,11 +35,11 @@ function collectLostNeighbours(leaving: VirtualServer, others: readonly VirtualS
   network.handlers = {
     ...handlers,
     onDisconnect(peer, host, cause) {
-      if (!hasSaidGoodbye()) lost.add(peer)
+      if (!hasSaidGoodbye()) unreached.add(peer)
       handlers.onDisconnect(peer, host, cause)
     },
   }
-  return lost
+  return unreached
 }
 
 const seedCount = isFullLevel ? 50 : 1
@@ -58,18 +63,17 @@ describe('a rolling update without persistent disks', () => {
         servers.push(replacement!)
         await waitUntil(cluster, () => replacement!.node.hasJoined(), 30_000, 5)
         expect(replacement!.node.get('device_state', 'Custom:night'), `step ${step}`).toBe('INUSE')
-        // A node can join before it is connected to all, and a stop waits only for neighbours.
-        await waitUntil(cluster, () => areAllConnected([old, ...servers]), 30_000, 5)
-        const lost = collectLostNeighbours(old, servers)
+        const unreached = collectUnreached(old, servers)
         cluster.hub.loss = 0.3
         await old.node.set('mwi', '100@default', { newMessages: step, oldMessages: 0 })
         await old.stop({ handOverMs: 5000 })
         cluster.hub.loss = 0
         const messagesOn = ({ node }: VirtualServer) => node.get('mwi', '100@default')?.newMessages
-        for (const server of servers.filter(({ node }) => !lost.has(node.peer))) {
+        for (const server of servers.filter(({ node }) => !unreached.has(node.peer))) {
           expect(messagesOn(server), `step ${step}`).toBe(step)
         }
-        // The loss closes a connection in about one stop in 400. The others then pass the value on.
+        // A node can join before it is connected to all, and the loss closes a connection in about
+        // one stop in 400. The others then pass the value on.
         await waitUntil(cluster, () => servers.every((each) => messagesOn(each) === step), 2000, 5)
       }
       await cluster.pass(10_000)
