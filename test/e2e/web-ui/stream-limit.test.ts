@@ -45,6 +45,7 @@ test.runIf(hasPrerequisites('chromium'))(
  * machine would take seconds for the page, and be overtaken by its polls and timeouts.
  */
 async function takeOverClock(page: Page): Promise<(seconds: number) => Promise<void>> {
+  // A clock can only be paused at a time that it has not reached, so start it in the past.
   await page.clock.install({ time: Date.now() - 600_000 })
   await page.clock.pauseAt(Date.now())
 
