@@ -1,7 +1,8 @@
 /**
- * Differential test against the last release: command lines, configuration files and HTTP requests,
- * including invalid ones, must produce the same output. Each intended difference is listed in
- * `fixes` with its reason.
+ * Differential test against the last release. Both get the same command lines, configuration files
+ * and HTTP requests, including invalid ones, and today's answers must keep what `upgrade.md`
+ * promises: exit codes, HTTP statuses, the fields of JSON, and the values that scripts read. The
+ * wording of messages and tables is not compared, and JSON may gain fields.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -14,19 +15,28 @@ import { run } from '../../src/cli/program.ts'
 import { bundle, bundleRevision } from '../support/bundle.ts'
 import { cli } from '../support/cli.ts'
 import { makeTempDirectory } from '../support/machine.ts'
-import { revisions } from '../support/releases.ts'
+import { releasesSince, revisions } from '../support/releases.ts'
 import { until } from '../support/wait.ts'
-import { rewordings } from './rewordings.ts'
 
 const directory = makeTempDirectory()
 
+const lastRelease = releasesSince('0.2').at(-1)!
+
+/**
+ * The inputs that deliberately get another answer than in the last release, each with the reason.
+ * Empty this list when you add a release to `support/releases.ts`.
+ */
 const fixes: Record<string, string> = {}
 
-/** Replaces the phrases that were reworded, so that the rest of an answer is compared exactly. */
-function reword(question: string, answer: string): string {
-  return rewordings
-    .filter(([, , questions]) => questions?.test(question) ?? true)
-    .reduce((result, [before, today]) => result.replaceAll(before, today), answer)
+/** The part of an answer that programs can rely on. */
+interface Answer {
+  /** The exit code or the HTTP status. */
+  readonly status: number
+  readonly contentType?: string
+  /** The JSON documents in the output. */
+  readonly json?: readonly unknown[]
+  /** Plain output that is data for a script or a dialplan, rather than a message. */
+  readonly data?: string
 }
 
 /**
@@ -50,12 +60,16 @@ const commandLines = `nothing; stop; restart now; db set a b c; db; mwi; config;
   complete lampfield_db_de; complete lampfield_set_night_r; complete lampfield_explain_--
   keygen /dev/null; join nonsense; start --cluster; start --heartbeat-ms 1; start --config /none
   start --no-mdns --peer a:b:c d; -rx devstate_list; -rx nothing; -rx get_night; -rx start
-  -rx database_put_a_b; -rx database_show; console core_show_hints; get a --node ftp://127.0.0.1
+  -rx database_put_a_b; -rx database_show; console core_show_hints; devices --json
+  where night --json; explain night --json; channels --json; members --json; settings --json
   start --node 127.0.0.1:1; demo --node 127.0.0.1:1; manual --node 127.0.0.1:1; join --node 127.0.0.1:1
   config sample --node 127.0.0.1:1; completion bash --node 127.0.0.1:1; get a --node 127.0.0.1:1
   console get_a --node 127.0.0.1:1; complete lampfield_d --node 127.0.0.1:1`
   .split(/[;\n]/)
   .map((line) => line.trim())
+
+/** The commands whose plain output is data. `-rx` imitates the output of Asterisk's console. */
+const printsData = /^(get|db get|db export|-rx)\b/
 
 /** The configuration files to compare. Each snippet is written below a `[general]` line. */
 const configurations = [
@@ -147,7 +161,7 @@ const requests = [
   'PATCH /api/v1/node',
 ]
 
-async function send(data: string, line: string): Promise<string> {
+async function send(data: string, line: string): Promise<Answer> {
   const [method, path, body = ''] = line.split(' ')
   const type = /^[[{]/.test(body) ? 'application/json' : 'application/x-www-form-urlencoded'
   const headers = { 'content-type': type, 'content-length': body.length }
@@ -159,12 +173,19 @@ async function send(data: string, line: string): Promise<string> {
     agent: false,
   })
   const [response] = (await once(outgoing.end(body), 'response')) as [IncomingMessage]
-  return `${response.statusCode} ${response.headers['content-type']} ${await text(response)}`
+  const content = await text(response)
+  const contentType = response.headers['content-type']
+  const status = response.statusCode!
+
+  if (contentType === undefined) return { status }
+  if (!contentType.includes('json')) return { status, contentType, data: content }
+  const documents = contentType.includes('ndjson') ? content.trim().split('\n') : [content]
+  return { status, contentType, json: documents.map((document) => JSON.parse(document)) }
 }
 
 /**
  * Starts a daemon, runs all commands, configurations and requests against it, and returns the
- * output for each input. Parts that vary between runs, such as times and paths, are masked.
+ * answers to each input. An input has several answers if it is sent more than once.
  */
 async function record(t: TestContext, daemon: string, program: typeof run) {
   const data = mkdtempSync(join(directory, 'data-'))
@@ -177,25 +198,20 @@ async function record(t: TestContext, daemon: string, program: typeof run) {
   })
   t.onTestFinished(() => void child.kill('SIGKILL'))
 
-  const ask = async (...words: string[]): Promise<string> => {
+  const ask = async (...words: string[]): Promise<Answer> => {
     const where = ['--data-dir', data]
-    const { code, out, err } = await cli(
-      words[0] === '-rx' ? [...words, ...where] : [...where, ...words],
-      '',
-      { program },
-    )
-    return `${code}\n${out}\n${err}`
-  }
-  await until(async () => (await ask('check')).startsWith('0'))
+    const args = words[0] === '-rx' ? [...words, ...where] : [...where, ...words]
+    const { code: status, out } = await cli(args, '', { program })
 
-  const answers = new Map<string, string>()
-  const note = (question: string, answer: string): void => {
-    const varying =
-      /\d+:\d\d:\d\d[.\d]*|Lampfield [\d.]+, up for .*|"(uptimeMs|pid|peer|version)": ?[^,]+|tcp\/\d+[^"]*|\d{13}/g
-    answers.set(
-      question,
-      (answers.get(question) ?? '') + answer.replaceAll(data, 'DATA').replaceAll(varying, '…'),
-    )
+    if (words.includes('--json')) return { status, json: [JSON.parse(out)] }
+    if (status === 0 && printsData.test(words.join(' '))) return { status, data: out }
+    return { status }
+  }
+  await until(async () => (await ask('check')).status === 0)
+
+  const answers = new Map<string, Answer[]>()
+  const note = (input: string, answer: Answer): void => {
+    answers.set(input, [...(answers.get(input) ?? []), answer])
   }
 
   for (const line of commandLines) {
@@ -206,23 +222,57 @@ async function record(t: TestContext, daemon: string, program: typeof run) {
     note(content, await ask('config', 'check', join(data, 'conf')))
   }
   for (const line of requests) {
-    note(line, `${await send(data, line)}\n${await send(data, 'GET /db/a/b')}`)
+    note(line, await send(data, line))
+    // Most requests write this value, so reading it back shows what the request has stored.
+    note(line, await send(data, 'GET /db/a/b'))
   }
   return answers
 }
 
+/** Matches the JSON fields whose values differ between two runs or releases, such as durations. */
+const varyingField = /Ms$|^(pid|peer|version)$/
+
+/** Matches a time, a listening address or a path in the data directory. */
+const varyingValue = /^\d{13}$|\d:\d\d:\d\d.\d+Z$|\/tcp\/\d|\/data-/
+
+/**
+ * Turns JSON of the last release into a matcher for today's JSON. Every field must keep its value,
+ * or only its type if the value varies or is a message. A string with a space counts as a message.
+ * An object may gain fields, and a list may gain items unless it was empty.
+ */
+function matcherFor(value: unknown, field = ''): unknown {
+  if (Array.isArray(value)) {
+    return value.length === 0 ? [] : expect.arrayContaining(value.map((item) => matcherFor(item)))
+  }
+  if (typeof value === 'object' && value !== null) {
+    const fields = Object.entries(value).map(([name, item]) => [name, matcherFor(item, name)])
+    return expect.objectContaining(Object.fromEntries(fields))
+  }
+  if (typeof value !== 'string' && typeof value !== 'number') return value
+
+  const isMessage = typeof value === 'string' && value.includes(' ')
+  const canDiffer = isMessage || varyingField.test(field) || varyingValue.test(String(value))
+  return canDiffer ? expect.any(value.constructor) : value
+}
+
+function expectationFor({ json, ...exactParts }: Answer): object {
+  if (json === undefined) return exactParts
+  return { ...exactParts, json: json.map((document) => matcherFor(document)) }
+}
+
 describe('the daemon and its commands', () => {
-  test('produce the same output as release 1.5, apart from the listed fixes and rewordings', async (t) => {
-    const earlier = await import(await bundleRevision(revisions['1.5'], 'cli/program'))
+  test(`keep the exit codes, statuses and data of release ${lastRelease}`, async (t) => {
+    const revision = revisions[lastRelease]
+    const earlier = await import(await bundleRevision(revision, 'cli/program'))
     // Record one after the other. A command that loads the daemon's code blocks this process, and
     // the other daemon would close a connection whose request is delayed by that.
-    const before = await record(t, await bundleRevision(revisions['1.5']), earlier.run)
+    const before = await record(t, await bundleRevision(revision), earlier.run)
     const today = await record(t, await bundle('src/cli/main.ts'), run)
 
-    for (const [question, answer] of before) {
-      const expected = reword(question, answer)
-      if (question in fixes) expect.soft(today.get(question), question).not.toBe(expected)
-      else expect.soft(today.get(question), question).toBe(expected)
+    for (const [input, answers] of before) {
+      const expected = answers.map(expectationFor)
+      if (input in fixes) expect.soft(today.get(input), input).not.toEqual(expected)
+      else expect.soft(today.get(input), input).toEqual(expected)
     }
   })
 })
