@@ -3,7 +3,8 @@
  * heartbeats and syncs that transfer nothing are left out, so that a change of timing rarely
  * changes a transcript.
  */
-import { onTestFinished, vi } from 'vitest'
+import { join } from 'node:path'
+import { expect, onTestFinished, vi } from 'vitest'
 import { parseEntry } from '../../src/cluster/feed/entry.ts'
 import { descriptionKey } from '../../src/cluster/feed/feed.ts'
 import {
@@ -18,7 +19,9 @@ import {
 import { Segment } from '../../src/cluster/feed/segment.ts'
 import type { NetworkHandlers } from '../../src/cluster/network/network.ts'
 import type { Node } from '../../src/cluster/node.ts'
+import type { WrittenEntry } from '../../src/model/crdt/version.ts'
 import { VirtualNetwork } from '../../src/testing/virtual-network.ts'
+import { root } from './manual-pages.ts'
 
 /** An update is decoded last, because that needs all earlier updates of its feed. */
 type Line = string | { readonly peer: string; readonly updateNumber: number }
@@ -33,6 +36,31 @@ const syncLegend = [
   '# groups= lists the channels whose lasting values differ between the two nodes. For each, the',
   '# response has the checksums of 64 groups of keys, with which a Merkle diff begins.',
 ]
+
+const screen = { lines: 48, columns: 110 }
+
+/**
+ * Asserts that a transcript fits one screen, and equals the file at `path` in the repository.
+ * `npm run manual` writes the file instead.
+ */
+export async function expectTranscript(text: string, path: string): Promise<void> {
+  const lines = text.trimEnd().split('\n')
+  expect(lines.length, 'the transcript must fit one screen').toBeLessThanOrEqual(screen.lines)
+  expect(lines.filter((line) => line.length > screen.columns)).toEqual([])
+
+  await expect(
+    text,
+    'the transcript has changed: if that is intended, run "npm run manual"',
+  ).toMatchFileSnapshot(join(root, path))
+}
+
+/** Labels a server's next incarnation, given all labels so far: `pbx1`, then `pbx1#2`, and so on. */
+export function nextLabelOf(server: string, labels: Iterable<string>): string {
+  const number = [...labels].filter((label) => serverOf(label) === server).length + 1
+  return number === 1 ? server : `${server}#${number}`
+}
+
+export const serverOf = (label: string): string => label.replace(/#.*/, '')
 
 export class Transcript {
   #lines: Line[] = []
@@ -86,6 +114,12 @@ export class Transcript {
     this.#lines.push('', ...lines.map((line) => `# ${line}`))
   }
 
+  /** Records how many values and tombstones a node has in the registers of a channel. */
+  addRegisters(name: string, node: Node, channel: string): void {
+    const { lastingValues, deletions } = node.channels().find((view) => view.channel === channel)!
+    this.#add(name, `has in its registers: values=${lastingValues} tombstones=${deletions}`)
+  }
+
   format(): string {
     const changesByPeer = new Map(
       [...this.#updatesByPeer].map(([peer, updates]) => [peer, formatUpdates(updates)]),
@@ -101,7 +135,8 @@ export class Transcript {
     return `${lines.join('\n')}\n`
   }
 
-  #watchHandlers(name: string, ownPeer: string, handlers: NetworkHandlers): NetworkHandlers {
+  #watchHandlers(server: string, ownPeer: string, handlers: NetworkHandlers): NetworkHandlers {
+    const name = nextLabelOf(server, this.#namesByPeer.values())
     this.#namesByPeer.set(ownPeer, name)
     this.#updatesByPeer.set(ownPeer, [])
     return {
@@ -118,11 +153,11 @@ export class Transcript {
     }
   }
 
-  #addGossip({ name, neighbours }: VirtualNetwork, message: Message): void {
+  #addGossip({ peer, neighbours }: VirtualNetwork, message: Message): void {
     if (message.updates.length === 0) return
 
     this.#add(
-      `${name} -> ${neighbours.size === 0 ? 'nobody' : 'all'}`,
+      `${this.#nameOf(peer)} -> ${neighbours.size === 0 ? 'nobody' : 'all'}`,
       `GossipMessage length=${message.length}`,
     )
     this.#addUpdates(message)
@@ -161,7 +196,7 @@ export class Transcript {
   }
 
   #add(label: string, text: string): void {
-    this.#lines.push(label.padEnd(labelWidth) + text)
+    this.#lines.push(`${label.padEnd(labelWidth - 1)} ${text}`)
   }
 
   #nameOf(peer: string): string {
@@ -175,7 +210,7 @@ function formatUpdates(updates: readonly Uint8Array[]): string[] {
   return updates.map((update) => {
     const changes = segment.apply(update)!.keys.map(({ channel, key }) => {
       if (channel === descriptionKey.channel) return key
-      return `${key} = ${JSON.stringify(parseEntry(segment.jsonOf(channel, key))?.value)}`
+      return formatEntry(key, parseEntry(segment.jsonOf(channel, key)))
     })
     return changes.join(', ')
   })
@@ -183,8 +218,21 @@ function formatUpdates(updates: readonly Uint8Array[]): string[] {
 
 function formatLastingItem({ key, entry }: LastingItem): string {
   if (key === '') return 'a range of superseded dots'
-  return `lasting value: ${key} = ${JSON.stringify(JSON.parse(entry).value)}`
+
+  const { value } = JSON.parse(entry) as { value: unknown }
+  return `lasting value: ${formatValue(key, value)}`
 }
+
+function formatEntry(key: string, entry: WrittenEntry | undefined): string {
+  if (entry === undefined) return `${key} is removed from the feed`
+
+  const ttl = entry.metadata?.ttl
+  const text = formatValue(key, entry.value)
+  return ttl === undefined ? text : `${text}, for ${ttl.ms / 1000} s`
+}
+
+const formatValue = (key: string, value: unknown): string =>
+  value === null ? `tombstone for ${key}` : `${key} = ${JSON.stringify(value)}`
 
 function formatChannels(field: string, checksums: readonly { channel: string }[]): string {
   if (checksums.length === 0) return ''

@@ -1,12 +1,10 @@
 /**
- * Checks that the transcripts in src/cluster/transcripts show what nodes send. `npm run manual`
- * records them again.
+ * Checks that the transcripts of the protocol and of lasting values show what nodes send.
+ * `npm run manual` records them again.
  */
-import { join } from 'node:path'
 import { describe, expect, test, vi } from 'vitest'
 import { entityIdOf, VirtualServer } from '../../../src/testing/virtual-cluster.ts'
-import { root } from '../../support/manual-pages.ts'
-import { Transcript } from '../../support/transcript.ts'
+import { expectTranscript, Transcript } from '../../support/transcript.ts'
 import { FaithfulCluster } from '../../support/virtual-cluster.ts'
 
 /** Long enough for the cluster to become idle after any step of a scenario. */
@@ -42,11 +40,8 @@ class Scenario {
     await this.cluster.pass(settleMs)
   }
 
-  expectFile(name: string): Promise<void> {
-    return expect(
-      this.transcript.format(),
-      'the messages have changed: if that is intended, run "npm run manual"',
-    ).toMatchFileSnapshot(join(root, 'src/cluster/transcripts', name))
+  expectFile(name: string, folder = 'src/cluster'): Promise<void> {
+    return expectTranscript(this.transcript.format(), `${folder}/transcripts/${name}`)
   }
 }
 
@@ -140,5 +135,84 @@ describe('the transcript is up to date', () => {
       expect(node.get('shared_db', 'agent/100')).toBe('Bob')
     }
     await scenario.expectFile('partition.txt')
+  })
+})
+
+describe('the transcript of lasting values is up to date', () => {
+  const folder = 'src/cluster/replication/lasting'
+  const key = 'agent/100'
+
+  test('for a deletion that meets an older write', async () => {
+    const scenario = new Scenario()
+    const { transcript, cluster } = scenario
+    const pbx1 = await scenario.startServer()
+    const pbx2 = await scenario.startServer()
+    cluster.hub.partition(['pbx1'], ['pbx2'])
+    await cluster.pass(settleMs)
+
+    transcript.begin('A deletion meets an older write after a partition')
+    transcript.comment('pbx1 and pbx2 cannot reach each other. pbx1 writes a lasting key.')
+    await scenario.settleAfter(pbx1.node.set('shared_db', key, 'Ann'))
+
+    transcript.comment(
+      'Later, pbx2 deletes the key. It knows no value for the key, but writes a tombstone anyway,',
+      'because an earlier write may not have reached it yet.',
+    )
+    await scenario.settleAfter(pbx2.node.unset('shared_db', key))
+
+    transcript.comment(
+      'The network returns, and each node fetches the updates that it missed. The tombstone has the',
+      'later timestamp, so it wins on both nodes: pbx1 drops the value, and pbx2 never shows it.',
+    )
+    cluster.hub.heal()
+    await cluster.pass(settleMs)
+
+    transcript.comment(
+      'Both nodes have superseded the dot of the write, which can therefore never take effect again.',
+    )
+    for (const { name, node } of [pbx1, pbx2]) {
+      transcript.addRegisters(name, node, 'shared_db')
+      expect(node.get('shared_db', key)).toBeUndefined()
+    }
+    await scenario.expectFile('deletion.txt', folder)
+  })
+
+  test('for a value that expires while its writer is down', async () => {
+    const scenario = new Scenario()
+    const { transcript, cluster } = scenario
+    const pbx1 = await scenario.startServer()
+    const pbx2 = await scenario.startServer()
+
+    transcript.begin('A value expires while its writer is down')
+    transcript.comment('pbx1 writes a lasting key with a time to live, and then loses power.')
+    await pbx1.node.set('shared_db', key, 'Ann', { ttlMs: 60_000 })
+    await cluster.pass(1000)
+    pbx1.kill({ power: true })
+    await cluster.pass(58_000)
+    transcript.addRegisters('pbx2', pbx2.node, 'shared_db')
+
+    transcript.comment(
+      'The value has outlived its writer. After 60 s on its own monotonic clock, pbx2 is certain that',
+      'the time to live has passed. It replaces the value with a tombstone, and needs no message for that.',
+    )
+    await cluster.pass(settleMs)
+    transcript.addRegisters('pbx2', pbx2.node, 'shared_db')
+
+    transcript.comment(
+      'The next incarnation, pbx1#2, finds the value on its disk. By the wall clock, the value has expired.',
+      'That clock may be wrong, so the node only hides the value, and keeps it in its register.',
+    )
+    await pbx1.start({}, (node) => transcript.watchEvents('pbx1#2', node))
+    transcript.addRegisters('pbx1#2', pbx1.node, 'shared_db')
+
+    transcript.comment(
+      'The nodes exchange their feeds. The tombstone is in neither, so only the Merkle diff finds it.',
+      'The old value travels to pbx2 too, but its dot is superseded there. No node shows it again.',
+    )
+    await cluster.pass(settleMs)
+    transcript.addRegisters('pbx1#2', pbx1.node, 'shared_db')
+
+    expect(pbx1.node.get('shared_db', key)).toBeUndefined()
+    await scenario.expectFile('expiry.txt', folder)
   })
 })
