@@ -6,7 +6,7 @@ import { createHash, timingSafeEqual } from 'node:crypto'
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import { createProblem } from './app.ts'
 import type { Problem } from './schemas.ts'
-import { stripQuotes } from '../user-io/text-file.ts'
+import { stripQuotes } from '../model/text.ts'
 import { loopbackPattern, type AccessLevel, type Tokens } from './token.ts'
 
 /**

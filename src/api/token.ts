@@ -1,6 +1,7 @@
 /** Reads and validates the access tokens for the HTTP API. */
 import { invalidArgument, LampfieldError } from '../model/error.ts'
-import { readSecretFile, stripQuotes } from '../user-io/text-file.ts'
+import { readSecretFile } from '../user-io/text-file.ts'
+import { stripQuotes } from '../model/text.ts'
 
 /**
  * A valid token has 16 to 512 printable ASCII characters, without spaces. At the minimum, a random

@@ -5,7 +5,8 @@
 import { createReadStream } from 'node:fs'
 import { importLimits, isInFamily } from '../../api/routes/database-bulk.ts'
 import type { DatabaseValue } from '../../api/schemas.ts'
-import { readTextStream, type TextFile } from '../../user-io/text-file.ts'
+import { readTextStream } from '../../user-io/text-file.ts'
+import type { TextFile } from '../../model/text.ts'
 import { formatCount, printWarning, type Terminal } from '../../user-io/terminal.ts'
 import { readRows, unsupportedFormatOf } from './formats.ts'
 import {

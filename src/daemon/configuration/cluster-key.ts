@@ -1,14 +1,8 @@
-/** Generates and parses the contents of a cluster key file. The cluster key is optional. */
+/** Generates and reads cluster key files. The cluster key is optional. */
 import { randomBytes } from 'node:crypto'
-import { readSecretFile, stripQuotes } from '../../user-io/text-file.ts'
+import { readSecretFile } from '../../user-io/text-file.ts'
 import { invalidArgument } from '../../model/error.ts'
-
-/**
- * First lines of a cluster key file. This is libp2p's format for private network keys, so other
- * programs can read the file too.
- */
-const keyFileHeader = '/key/swarm/psk/1.0.0/\n/base16/\n'
-const maxKeys = 8
+import { keyFileHeader, maxClusterKeys, parseKeyFile } from '../../model/key-file.ts'
 
 export const formatClusterKeyFile = (keys: readonly Uint8Array[]): string =>
   keyFileHeader + keys.map((key) => `${Buffer.from(key).toString('hex')}\n`).join('')
@@ -21,21 +15,17 @@ export const generateClusterKeyFile = (): string => formatClusterKeyFile([random
  * connections, and accepts incoming connections with any of them.
  */
 export function readClusterKeys(file: string): readonly Uint8Array[] {
-  const { text } = readSecretFile(file, 'the cluster key')
-  const words = text.split('\n').flatMap((line, index) =>
-    stripQuotes(line.replace(/(^|\s)[#;].*/, ''))
-      .split(/\s+/)
-      .map((word) => [word, index] as const),
-  )
-  const keys = words.flatMap(([word, index]) => {
-    if (word === '' || keyFileHeader.includes(`${word.toLowerCase()}\n`)) return []
-    if (/^[0-9a-f]{64}$/i.test(word)) return [new Uint8Array(Buffer.from(word, 'hex'))]
+  const parsed = parseKeyFile(readSecretFile(file, 'the cluster key').text)
+  if ('invalidLine' in parsed) {
     throw invalidArgument(
-      `${file}:${index + 1} is not a cluster key, which has 64 hexadecimal digits: copy the file again from a server that has the right one`,
+      `${file}:${parsed.invalidLine} is not a cluster key, which has 64 hexadecimal digits: copy the file again from a server that has the right one`,
     )
-  })
-  if (keys.length > 0 && keys.length <= maxKeys) return keys
-  const reason = keys.length === 0 ? 'has no cluster key' : `has more than ${maxKeys} cluster keys`
+  }
+
+  const { keys } = parsed
+  if (keys.length > 0 && keys.length <= maxClusterKeys) return keys
+  const reason =
+    keys.length === 0 ? 'has no cluster key' : `has more than ${maxClusterKeys} cluster keys`
   throw invalidArgument(
     `${file} ${reason}: copy it from another server of the cluster, or generate the first one with "lampfield invite"`,
   )

@@ -2,7 +2,7 @@
  * Parses the syntax of the daemon's configuration file, which is modelled on Asterisk's: sections
  * of `key = value` lines. The values are interpreted in `settings.ts`.
  */
-import { stripQuotes } from '../../user-io/text-file.ts'
+import { stripQuotes } from '../../model/text.ts'
 
 /** An error or warning about the configuration, which the user should correct. */
 export interface ConfigProblem {

@@ -5,7 +5,7 @@
  */
 import { readdirSync, readFileSync, statSync } from 'node:fs'
 import { basename, dirname } from 'node:path'
-import { decodeText } from '../../user-io/text-file.ts'
+import { decodeText } from '../../model/text.ts'
 import {
   hasWrongPermissions,
   applyChange,

@@ -5,7 +5,7 @@ import { describe, expect, test } from 'vitest'
 import { formatCsv } from '../../../src/cli/import/csv.ts'
 import { readRows } from '../../../src/cli/import/formats.ts'
 import { encodeInvitation, decodeInvitation } from '../../../src/setup/join/invitation.ts'
-import { decodeText } from '../../../src/user-io/text-file.ts'
+import { decodeText } from '../../../src/model/text.ts'
 import { fc, optional, printable } from '../../support/properties.ts'
 import { sharedKey, sharedValue } from '../../support/shared-values.ts'
 

@@ -120,6 +120,38 @@ describe('the arguments of the library', () => {
     await b.until(() => b.members().length === 2)
   })
 
+  test('accept the content of a key file, with all its keys', async () => {
+    const [oldKey, newKey] = ['0a'.repeat(32), '1b'.repeat(32)]
+    const localOptions = { mdns: false, listen: ['127.0.0.1:0'] }
+    const keyFile = `/key/swarm/psk/1.0.0/\n/base16/\n${oldKey}\n${newKey}\n`
+    await using a = createNode({ ...localOptions, clusterKey: keyFile })
+    await a.start()
+    await using b = createNode({
+      ...localOptions,
+      clusterKey: Buffer.from(`${newKey}\n`),
+      peers: a.addresses(),
+    })
+    await b.start()
+    await b.until(() => b.members().length === 2)
+  })
+
+  test.for([
+    [/line 3 is not a key/, `/key/swarm/psk/1.0.0/\n/base16/\n${'0a'.repeat(31)}\n`],
+    [/line 2 is not a key/, `${'0a'.repeat(32)}\n${'0a'.repeat(31)}\n`],
+    [/it has no key/, '/key/swarm/psk/1.0.0/\n/base16/\n'],
+    [/this one has 1\d/, '# no key yet'],
+    [/this one has \d/, '\n'],
+    [/there are 9 cluster keys/, `${'0a'.repeat(32)}\n`.repeat(9)],
+  ] as const)(
+    'are refused with a damaged key file, without showing a key: %s',
+    ([reason, text]) => {
+      for (const clusterKey of [text, Buffer.from(text)]) {
+        expect(() => createNode({ clusterKey })).toThrow(invalidArgumentError(reason))
+        expect(() => createNode({ clusterKey })).not.toThrow(/0a0a/)
+      }
+    },
+  )
+
   test('are refused with a malformed cluster key', async () => {
     const hexKey = '0aF1'.repeat(16)
     expect(() => createNode({ clusterKey: hexKey.slice(1) })).toThrow(

@@ -4,6 +4,7 @@ import { describe, expect, test } from 'vitest'
 import { readClusterKeys } from '../../../src/daemon/configuration/cluster-key.ts'
 import { readConfiguration } from '../../../src/daemon/configuration/configuration.ts'
 import { readTokenFile } from '../../../src/api/token.ts'
+import { readOptions } from '../../../src/cluster/options.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 
 const directory = makeTempDirectory()
@@ -64,6 +65,19 @@ describe('files as editors save them', () => {
       )
       expect(keys.map((keyBytes) => Buffer.from(keyBytes).toString('hex'))).toEqual([key])
       expect(readTokenFile(writeTempFile(encode(`${token}\n`)))).toBe(token)
+    },
+  )
+
+  test.each(Object.entries(fileVariants))(
+    'a program gets all keys of a key file, in their order, %s',
+    (variant, encode) => {
+      const keys = [key, 'ab'.repeat(32)]
+      const bytes = encode(`/key/swarm/psk/1.0.0/\n/base16/\n${keys.join('\n')}\n`)
+      const forms = variant.includes('UTF-16') ? [bytes] : [bytes, bytes.toString()]
+      for (const clusterKey of forms) {
+        const { clusterKeys } = readOptions({ clusterKey })
+        expect(clusterKeys.map((keyBytes) => Buffer.from(keyBytes).toString('hex'))).toEqual(keys)
+      }
     },
   )
 })

@@ -6,7 +6,7 @@
  * "In" and "out" are from the node's point of view: `devices_in` filters states from Asterisk to
  * the node, and `devices_out` filters states from the node to Asterisk.
  */
-import { decodeText } from '../../../user-io/text-file.ts'
+import { decodeText } from '../../../model/text.ts'
 import { isTrue, findVariable, type Section } from '../inspect/asterisk-conf.ts'
 import { publicationEvents, type DirectPublications } from '../inspect/publications.ts'
 

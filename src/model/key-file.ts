@@ -1,0 +1,27 @@
+/** The format of a cluster key file, which the daemon and the library both accept. */
+import { stripQuotes } from './text.ts'
+
+/**
+ * First lines of a cluster key file. This is libp2p's format for private network keys, so other
+ * programs can read the file too.
+ */
+export const keyFileHeader = '/key/swarm/psk/1.0.0/\n/base16/\n'
+
+export const maxClusterKeys = 8
+
+/** The 32-byte keys of a key file, or the number of its first invalid line, starting at 1. */
+type KeyFile = { readonly keys: readonly Uint8Array[] } | { readonly invalidLine: number }
+
+/** Parses text from `decodeText`. The header is optional, and comments are ignored. */
+export function parseKeyFile(text: string): KeyFile {
+  const keys: Uint8Array[] = []
+  for (const [index, line] of text.split('\n').entries()) {
+    const words = stripQuotes(line.replace(/(^|\s)[#;].*/, '')).split(/\s+/)
+    for (const word of words) {
+      if (word === '' || keyFileHeader.includes(`${word.toLowerCase()}\n`)) continue
+      if (!/^[0-9a-f]{64}$/i.test(word)) return { invalidLine: index + 1 }
+      keys.push(new Uint8Array(Buffer.from(word, 'hex')))
+    }
+  }
+  return { keys }
+}
