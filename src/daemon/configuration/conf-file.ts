@@ -46,16 +46,11 @@ const directivePattern = /^#\s*(include|tryinclude|exec)\b/
 export function parseConf(file: string, text: string, errors: ConfigProblem[]): ConfEntry[] {
   const entries: ConfEntry[] = []
   let section: string | undefined
-  // Preserve the newlines inside block comments, so that later line numbers stay correct.
-  const withoutComments = text.replaceAll(commentPattern, (comment) =>
-    comment === '\\;' ? ';' : comment.replaceAll(/[^\n]/g, ''),
-  )
-  for (const [index, untrimmed] of withoutComments.split('\n').entries()) {
-    const line = untrimmed.trim()
+  for (const [index, line] of linesWithoutComments(text).entries()) {
     const source = `${file}:${index + 1}`
-    const [, sectionName] = /^\[([^\]]+)\]\s*(?:#.*)?$/.exec(line) ?? []
+    const sectionName = parseHeader(line)
     const [, key, rawValue = ''] = /^([^=[#][^=]*?)\s*=>?\s*(.*)$/.exec(line) ?? []
-    if (sectionName !== undefined) section = sectionName.trim().toLowerCase()
+    if (sectionName !== undefined) section = sectionName
     else if (key !== undefined && section !== undefined) {
       entries.push({
         section,
@@ -70,6 +65,47 @@ export function parseConf(file: string, text: string, errors: ConfigProblem[]): 
     }
   }
   return entries
+}
+
+/** One line of a configuration file, with what an editor must know about it. */
+export interface ConfLine {
+  readonly text: string
+  /** The lower-cased name of the section, if this line is its header. */
+  readonly header: string | undefined
+  /** Whether a block comment (`;-- … --;`) from an earlier line continues on this one. */
+  readonly startsInComment: boolean
+  /** Whether a block comment is still open at the end of this line. */
+  readonly endsInComment: boolean
+}
+
+/** Splits a configuration file into lines, and classifies them as `parseConf` does. */
+export function splitConfLines(text: string): ConfLine[] {
+  // Find out for each newline whether it is inside a comment. The added newline reveals a comment
+  // that is never closed.
+  const commentOrNewline = new RegExp(`${commentPattern.source}|\n`, 'g')
+  const isNewlineInComment = `${text}\n`
+    .match(commentOrNewline)!
+    .flatMap((token) => (token.match(/\n/g) ?? []).map(() => token !== '\n'))
+  const codeLines = linesWithoutComments(text)
+  return text.split('\n').map((line, index) => ({
+    text: line,
+    header: parseHeader(codeLines[index]!),
+    startsInComment: isNewlineInComment[index - 1] === true,
+    endsInComment: isNewlineInComment[index] === true,
+  }))
+}
+
+function linesWithoutComments(text: string): string[] {
+  // Preserve the newlines inside block comments, so that later line numbers stay correct.
+  const withoutComments = text.replaceAll(commentPattern, (comment) =>
+    comment === '\\;' ? ';' : comment.replaceAll(/[^\n]/g, ''),
+  )
+  return withoutComments.split('\n').map((line) => line.trim())
+}
+
+function parseHeader(line: string): string | undefined {
+  const [, name] = /^\[([^\]]+)\]\s*(?:#.*)?$/.exec(line) ?? []
+  return name?.trim().toLowerCase()
 }
 
 /**

@@ -23,11 +23,14 @@ export const commentOutLine = (line: string): string => commentPrefix + line
 /**
  * Reverts the edits that the setup has tagged with a comment, and returns the resulting lines.
  * Returns undefined if the file should be deleted, because the setup created it and the user has
- * added nothing to it.
+ * added nothing to it. `isAdded` selects the lines to remove.
  */
-export function revertMarkedLines(lines: readonly string[]): string[] | undefined {
+export function revertMarkedLines(
+  lines: readonly string[],
+  isAdded: (line: string, index: number) => boolean = isMarked,
+): string[] | undefined {
   const originalLines = lines
-    .filter((line) => !isMarked(line) && line !== createdFileMarker)
+    .filter((line, index) => !isAdded(line, index) && line !== createdFileMarker)
     .map((line) => (line.startsWith(commentPrefix) ? line.slice(commentPrefix.length) : line))
   return lines[0] === createdFileMarker && originalLines.join('').trim() === ''
     ? undefined

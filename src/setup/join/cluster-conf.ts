@@ -9,8 +9,8 @@ import { isDeepStrictEqual } from 'node:util'
 import { invalidArgument, LampfieldError } from '../../model/error.ts'
 import { CommandError } from '../../user-io/command-error.ts'
 import { formatClusterKeyFile, readClusterKeys } from '../../daemon/configuration/cluster-key.ts'
-import { parseConf, type ConfEntry } from '../../daemon/configuration/conf-file.ts'
 import { configurationError, readConfiguration } from '../../daemon/configuration/configuration.ts'
+import { findEntries, withSetting } from '../files/conf-editor.ts'
 import { addDirectoryModeBits, type FilePermissions } from '../files/disk.ts'
 import { Draft, toUtf8Content } from '../files/draft.ts'
 import type { Invitation } from './invitation.ts'
@@ -103,7 +103,9 @@ function grantAccess(directory: string, user: Pick<FilePermissions, 'uid' | 'gid
 }
 
 function withInvitation(before: string, { cluster, peers, latest }: Invitation): string {
-  const peerValues = findEntries(before, 'general', 'peer').map(({ value }) => value)
+  const peerValues = findEntries(before, 'general')
+    .filter(({ key }) => key === 'peer')
+    .map(({ value }) => value)
   const knownPeers = peerValues.flatMap((value) => value.split(/[\s,]+/))
   let text = withSetting(before, 'general', 'peer', [
     ...peerValues,
@@ -125,43 +127,6 @@ function hasOtherKeys(file: string, keys: readonly Uint8Array[]): boolean {
     if (!(error instanceof LampfieldError)) throw error
     return existsSync(file)
   }
-}
-
-const findEntries = (text: string, section: string, key: string): ConfEntry[] =>
-  parseConf('', text, []).filter((entry) => entry.section === section && entry.key === key)
-
-/**
- * Returns the configuration text with `key` set to `values`, one line for each. Existing lines with
- * other values are commented out.
- */
-function withSetting(
-  text: string,
-  section: string,
-  key: string,
-  values: readonly string[],
-): string {
-  const entries = findEntries(text, section, key)
-  const obsoleteLineIndexes = new Set(
-    entries.filter(({ value }) => !values.includes(value)).map(({ line }) => line - 1),
-  )
-  const lines = text
-    .split('\n')
-    .map((line, index) => (obsoleteLineIndexes.has(index) ? `; ${line}` : line))
-  const addedLines = values
-    .filter((value) => !entries.some((entry) => entry.value === value))
-    .map((value) => `${key} = ${value.replaceAll(';', '\\;')}`)
-  if (addedLines.length === 0) return lines.join('\n')
-  // Insert the new lines after the section's header. A line that looks like the header may be
-  // inside a block comment. To be sure, try inserting after each `[...]` line, and parse the result
-  // to see whether the setting lands in the right section.
-  for (const [index, line] of lines.entries()) {
-    if (!line.trim().startsWith('[')) continue
-    const candidateText = lines.toSpliced(index + 1, 0, ...addedLines).join('\n')
-    if (findEntries(candidateText, section, key).some((entry) => entry.line === index + 2)) {
-      return candidateText
-    }
-  }
-  return `${lines.join('\n').trimEnd()}\n\n[${section}]\n${addedLines.join('\n')}\n`.trimStart()
 }
 
 /**

@@ -131,6 +131,18 @@ describe('join', () => {
     ])
   })
 
+  test.for([
+    ['holds an old section', ';--\n[general]\nmdns = maybe\n--;\n'],
+    ['is never closed', ';--\n[general]\nmdns = maybe\n'],
+    ['begins after a replaced setting', '[general]\ncluster = old ;--\nmdns = maybe\n--;\n'],
+    ['ends before a replaced setting', '[general]\n;--\nmdns = maybe\n--; cluster = old\n'],
+    ['follows an empty list', '[general]\npeer =\n;-- none yet --;\n'],
+  ])('respects a block comment that %s', async ([, text]) => {
+    const { flags, readSettings } = createServerFiles(text)
+    expect(await cli(['join', encodedInvitation, ...flags])).toMatchObject({ code: 0 })
+    expect(readSettings()).toEqual(joinedSettings)
+  })
+
   test('preserves other settings and the earlier key, however often it runs', async () => {
     const text =
       ';--\n[general]\n--;\n[General]\nname = Köln\ncluster => old\npeer = 10.0.0.9\n[reducers]\nlatest = Custom:other\n[asterisk]\n'

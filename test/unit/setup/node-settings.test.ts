@@ -1,9 +1,12 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { parseConf } from '../../../src/daemon/configuration/conf-file.ts'
 import { NodeConf } from '../../../src/setup/asterisk/inspect/node-conf.ts'
-import { planNodeSettings } from '../../../src/setup/asterisk/plan/node-settings.ts'
+import {
+  planNodeSettings,
+  planNodeSettingsRemoval,
+} from '../../../src/setup/asterisk/plan/node-settings.ts'
 import { Draft } from '../../../src/setup/files/draft.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 
@@ -18,4 +21,37 @@ test('a semicolon in a value that the setup writes to lampfield.conf starts no c
   expect(parseConf(config, draft.readText(config)!, [])).toMatchObject([
     { key: 'password_file', value: '/etc/a;b/password' },
   ])
+})
+
+describe('the setup and a block comment in lampfield.conf', () => {
+  const tag = '; by "lampfield asterisk setup"'
+
+  /** Saves `text`, and returns what `plan` makes of it. */
+  function edit(text: string, plan: (draft: Draft, nodeConf: NodeConf) => void): string {
+    writeFileSync(config, text)
+    const draft = new Draft()
+    plan(draft, new NodeConf({ config }, {}))
+    return draft.readText(config)!
+  }
+  const setUp = (text: string): string =>
+    edit(text, (draft, nodeConf) => planNodeSettings(draft, nodeConf, [['mode', 'bridge']]))
+
+  test.for([
+    ['holds an old section', ';--\n[asterisk]\nmode = off\n--;\n'],
+    ['precedes the real section', ';--\n[asterisk]\nmode = off\n--;\n[ Asterisk ]\nname = a\n'],
+    ['begins after the header', '[asterisk] ;-- old\nmode = off\n--;\n'],
+    ['is never closed', '[hints]\n;--\n[asterisk]\nmode = off\n'],
+    ['holds the lines of an earlier setup', `;--\n[asterisk] ${tag}\nmode = bridge ${tag}\n--;\n`],
+    ['begins on a line of an earlier setup', `;-- [asterisk] ${tag}\nmode = off ${tag}\n--;`],
+  ])('that %s', ([, comment]) => {
+    const before = `[general]\nname = a\n${comment}`
+
+    const after = setUp(before)
+
+    const asteriskEntries = parseConf(config, after, []).filter(({ key }) => key === 'mode')
+    expect(asteriskEntries).toMatchObject([{ section: 'asterisk', value: 'bridge' }])
+    expect(after).toContain(/;--[^]*?(--;|$)/.exec(before)![0])
+    expect(setUp(after)).toBe(after)
+    expect(edit(after, planNodeSettingsRemoval)).toBe(before)
+  })
 })

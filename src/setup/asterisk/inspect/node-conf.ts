@@ -13,6 +13,7 @@ import {
   type Flags,
   type SettingView,
 } from '../../../daemon/configuration/configuration.ts'
+import { splitConfLines, type ConfLine } from '../../../daemon/configuration/conf-file.ts'
 import { bridgeSettingsOf } from '../../../daemon/configuration/settings.ts'
 import { resolvePath } from '../../../daemon/configuration/value-parsers.ts'
 import { Draft } from '../../files/draft.ts'
@@ -26,7 +27,7 @@ export class NodeConf {
   /** Whether a device is a switch, meaning that it is listed in the `latest` setting. */
   readonly isSharedSwitch: (device: string) => boolean
   readonly #settingViews: readonly SettingView[]
-  readonly #lines: readonly string[]
+  readonly #setupLines: readonly ConfLine[]
 
   constructor(flags: Flags, env: NodeJS.ProcessEnv) {
     const configuration = readConfiguration(flags, env)
@@ -36,7 +37,7 @@ export class NodeConf {
     this.isOff = configuration.settings.asterisk.mode === 'off'
     this.isSharedSwitch = createGlobMatcher(...configuration.settings.reducers.latest)
     this.#settingViews = configuration.settingViews
-    this.#lines = readConfLines(new Draft(), this.file)
+    this.#setupLines = readConfLines(new Draft(), this.file).filter(isSetupLine)
   }
 
   /** Path of the cluster key file, or undefined if the cluster has no key. */
@@ -58,14 +59,14 @@ export class NodeConf {
    * writes to lampfield.conf with a comment, so this looks for such a line.
    */
   get isSetUp(): boolean {
-    return this.#lines.some(isMarked)
+    return this.#setupLines.length > 0
   }
 
   /**
    * Whether the setup, rather than the administrator, wrote this setting in the [asterisk] section.
    */
   isGenerated(key: string): boolean {
-    return this.#lines.some((line) => line.startsWith(`${key} = `) && isMarked(line))
+    return this.#setupLines.some(({ text }) => text.startsWith(`${key} = `))
   }
 
   /**
@@ -84,5 +85,12 @@ export class NodeConf {
  * Returns the lines of lampfield.conf, or the initial lines of a new file if it is missing. Only
  * the Debian package installs the file, so the setup may have to create it.
  */
-export const readConfLines = (draft: Draft, file: string): string[] =>
-  draft.readText(file)?.split('\n') ?? [createdFileMarker, '']
+export const readConfLines = (draft: Draft, file: string): ConfLine[] =>
+  splitConfLines(draft.readText(file) ?? `${createdFileMarker}\n`)
+
+/**
+ * Whether a line belongs to the setup. A tagged line that the administrator has put into a block
+ * comment no longer does, and is left alone.
+ */
+export const isSetupLine = ({ text, startsInComment, endsInComment }: ConfLine): boolean =>
+  isMarked(text) && !startsInComment && !endsInComment

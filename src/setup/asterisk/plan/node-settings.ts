@@ -3,16 +3,16 @@
  * lampfield.conf, and their removal by `--undo`. Settings made by the administrator are never
  * overwritten.
  */
-import { parseConf } from '../../../daemon/configuration/conf-file.ts'
+import type { ConfLine } from '../../../daemon/configuration/conf-file.ts'
+import { findEntries, formatSetting, withLinesInSection } from '../../files/conf-editor.ts'
 import { toUtf8Content, type Draft } from '../../files/draft.ts'
-import { readConfLines, type NodeConf } from '../inspect/node-conf.ts'
-import { appendLine, isMarked, markLine, revertMarkedLines } from '../marks.ts'
+import { isSetupLine, readConfLines, type NodeConf } from '../inspect/node-conf.ts'
+import { markLine, revertMarkedLines } from '../marks.ts'
 
 /** One `key = value` line in the [asterisk] section of lampfield.conf. */
 export type NodeSetting = readonly [key: string, value: string]
 
-const isAsteriskHeader = (line: string): boolean => /^\s*\[asterisk\]/i.test(line)
-const isGenerated = (line: string): boolean => isMarked(line) && !isAsteriskHeader(line)
+const isGenerated = (line: ConfLine): boolean => isSetupLine(line) && line.header !== 'asterisk'
 
 /**
  * Plans to write `settings` to lampfield.conf, replacing the lines that earlier runs of the setup
@@ -24,25 +24,20 @@ export function planNodeSettings(
   settings: readonly NodeSetting[],
 ): void {
   const currentLines = readConfLines(draft, file)
-  const manualKeys = findManualKeys(file, currentLines)
+  const manualKeys = findManualKeys(currentLines)
   const wantedLines = settings
     .filter(([key]) => !manualKeys.has(key))
-    .map(([key, value]) => `${key} = ${value.replaceAll(';', '\\;')}`)
+    .map(([key, value]) => formatSetting(key, value))
   const generatedLines = wantedLines.map(markLine)
-  if (generatedLines.toSorted().join('\n') === currentLines.filter(isGenerated).sort().join('\n')) {
-    return
-  }
+  const previousLines = currentLines.filter(isGenerated).map(({ text }) => text)
+  if (generatedLines.toSorted().join('\n') === previousLines.toSorted().join('\n')) return
 
-  const manualLines = currentLines.filter((line) => !isGenerated(line))
-  const lines = manualLines.some(isAsteriskHeader)
-    ? manualLines
-    : appendLine(manualLines, markLine('[asterisk]'))
-  const content = lines
-    .toSpliced(lines.findIndex(isAsteriskHeader) + 1, 0, ...generatedLines)
-    .join('\n')
+  const content = withLinesInSection(manualTextOf(currentLines), 'asterisk', generatedLines, [
+    markLine('[asterisk]'),
+  ])
 
   const addedLines = wantedLines
-    .filter((line) => !currentLines.includes(markLine(line)))
+    .filter((line) => !previousLines.includes(markLine(line)))
     .map((line) => `"${line}"`)
   const reason =
     addedLines.length > 0
@@ -57,17 +52,25 @@ export function planNodeSettingsRemoval(draft: Draft, { file, isSetUp }: NodeCon
   // `--undo` normally removes an [asterisk] header that the setup added. Leave the header in place
   // if the administrator has since put settings under it.
   const currentLines = readConfLines(draft, file)
-  const needsHeader = findManualKeys(file, currentLines).size > 0
+  const needsHeader = findManualKeys(currentLines).size > 0
+  const untagNeededHeader = (line: ConfLine): ConfLine =>
+    needsHeader && isSetupLine(line) && line.header === 'asterisk'
+      ? { ...line, text: '[asterisk]' }
+      : line
+  const linesToRevert = currentLines.map(untagNeededHeader)
   const lines = revertMarkedLines(
-    currentLines.map((line) =>
-      needsHeader && line === markLine('[asterisk]') ? '[asterisk]' : line,
-    ),
+    linesToRevert.map(({ text }) => text),
+    (_, index) => isSetupLine(linesToRevert[index]!),
   )
   draft.write(file, lines && toUtf8Content(lines.join('\n')), 'revert the changes of the setup')
 }
 
+const manualTextOf = (lines: readonly ConfLine[]): string =>
+  lines
+    .filter((line) => !isGenerated(line))
+    .map(({ text }) => text)
+    .join('\n')
+
 /** Returns the keys that the administrator has set in the [asterisk] section. */
-function findManualKeys(file: string, lines: readonly string[]): Set<string> {
-  const entries = parseConf(file, lines.filter((line) => !isGenerated(line)).join('\n'), [])
-  return new Set(entries.filter(({ section }) => section === 'asterisk').map(({ key }) => key))
-}
+const findManualKeys = (lines: readonly ConfLine[]): Set<string> =>
+  new Set(findEntries(manualTextOf(lines), 'asterisk').map(({ key }) => key))
