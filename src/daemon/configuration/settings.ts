@@ -168,7 +168,7 @@ export const settingDefinitions = {
       'EXTENSION, DEVICES',
       'none',
       parseHintSetting,
-      'An extension and the devices whose state it shows, as in the dialplan. Example: hint = 1234@default, PJSIP/alice&Custom:door',
+      'An extension and the devices whose state it shows, as in the dialplan, but without patterns and variables. Example: hint = 1234@default, PJSIP/alice&Custom:door',
       { isReloadable: true },
     ),
   },

@@ -109,6 +109,51 @@ on_change = /bin/no-such-program`
     ])
   })
 
+  test.for([
+    ['general', 'peer = 10.0.0.2,10.0.0.3,', 'peer = 10.0.0.2, 10.0.0.3'],
+    ['general', 'peer = , 10.0.0.2,, "",', 'peer = 10.0.0.2'],
+    ['general', 'peer =', ''],
+    ['general', 'peer =\npeer = 10.0.0.2', 'peer = 10.0.0.2'],
+    ['general', 'listen = 127.0.0.1:4001,', 'listen = 127.0.0.1:4001'],
+    ['general', 'publish_event = mwi,', 'publish_event = mwi'],
+    ['reducers', 'latest = ,', ''],
+    ['hints', 'hint =', ''],
+    ['asterisk', 'follow =', ''],
+  ])('ignores the empty items in [%s] %j', ([section, lines, cleanLines]) => {
+    const { settings, errors } = parseConfig(`[${section}]\n${lines}`)
+    expect(errors).toEqual([])
+    expect(settings).toEqual(parseConfig(`[${section}]\n${cleanLines}`).settings)
+  })
+
+  test.for(['listen', 'admit', 'key_file', 'http_token_file', 'http_read_token_file'])(
+    'refuses an empty %s, which would widen access',
+    (key) => {
+      for (const value of ['', '""', "''", '# later', '; later']) {
+        expect(errorMessagesOf(`[general]\n${key} = ${value}`)).toEqual([':2 the value is missing'])
+      }
+    },
+  )
+
+  test.for(['[general]\nlisten = ,', '[general]\nsubscribe_event =', '[hooks]\npattern = ,'])(
+    'refuses the empty list %j, whose default is not empty',
+    (text) => {
+      expect(errorMessagesOf(text)).toEqual([':2 the value is missing'])
+    },
+  )
+
+  test.for([
+    ['_1XX, PJSIP/${EXTEN}', /^patterns and variables/],
+    ['"_1XX@office", "Custom:busy"', /^patterns and variables/],
+    ['101, ${RECEPTION}', /^patterns and variables/],
+    ['101,hint,PJSIP/101', /^the word "hint"/],
+  ] as const)('warns of the dialplan syntax in hint = %s', ([value, sentence]) => {
+    const text = `[hints]\nhint = a_1, PJSIP/hint&Custom:a_1,CustomPresence:a\nhint = ${value}`
+    expect(parseConfig(text)).toMatchObject({
+      errors: [],
+      warnings: [{ source: `${configFile}:3`, sentence: expect.stringMatching(sentence) }],
+    })
+  })
+
   test('refuses two hints for one extension', () => {
     expect(errorMessagesOf('[hints]\nhint = 100, PJSIP/a\nhint = 100@default, PJSIP/b')).toEqual([
       ':2 100@default has two hints: write all its devices into one',
