@@ -64,9 +64,20 @@ export class LampfieldError extends Error {
 export const invalidArgument = (message: string): LampfieldError =>
   new LampfieldError('invalid-argument', message)
 
-/** Returns a message for any thrown value, whether or not it is an `Error`. */
+/**
+ * Returns a message for any thrown value, whether or not it is an `Error`. The message of an
+ * `AggregateError` includes its reasons. Node.js reports one with an empty message if it cannot
+ * connect to any address of a host.
+ */
 export function messageOf(error: unknown): string {
   if (typeof error !== 'object' || error === null) return String(error)
   // Avoid `instanceof Error`, which is false for errors from another realm, such as a `vm` context.
-  return 'message' in error ? String(error.message) : Object.prototype.toString.call(error)
+  if (!('message' in error)) return Object.prototype.toString.call(error)
+
+  const message = String(error.message)
+  const { name, errors } = error as Partial<AggregateError>
+  if (name !== 'AggregateError' || !Array.isArray(errors)) return message
+
+  const reasons = [...new Set(errors.map(messageOf))].join('; ')
+  return [message, reasons].filter((part) => part !== '').join(': ')
 }

@@ -3,6 +3,7 @@
  * cause.
  */
 import { spawnSync } from 'node:child_process'
+import { once } from 'node:events'
 import {
   chmodSync,
   chownSync,
@@ -13,6 +14,7 @@ import {
   closeSync,
   writeFileSync,
 } from 'node:fs'
+import { createServer, type AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { afterAll, describe, expect, test, vi } from 'vitest'
 import { bundle } from '../../support/bundle.ts'
@@ -147,6 +149,26 @@ describe('a mistake at the command line', () => {
     expect((await cli(['asterisk', 'setup', '--dry-run', '--config', configFile])).err).toMatch(
       /asterisk is not in PATH: install Asterisk/,
     )
+  })
+
+  test('--node gives the reason for each address of a host', async () => {
+    const server = createServer().listen(0, '127.0.0.1')
+    await once(server, 'listening')
+    const { port } = server.address() as AddressInfo
+    await once(server.close(), 'close')
+    const resolver = join(directory, 'resolver.cjs')
+    writeFileSync(
+      resolver,
+      `const addresses = [{ address: '127.0.0.1', family: 4 }, { address: '::1', family: 6 }]
+      require('node:dns').lookup = (host, options, done) => process.nextTick(done, null, addresses)`,
+    )
+
+    const args = [await bundle('src/cli/main.ts'), 'status', '--node', `pbx2.test:${port}`]
+    const { stderr } = spawnSync(process.execPath, ['--require', resolver, ...args], {
+      encoding: 'utf8',
+    })
+
+    expect(stderr).toMatch(/connect E\w+ 127\.0\.0\.1:\d+; connect E\w+ ::1:\d+/)
   })
 
   test('asterisk status without a bridge suggests the setup', async () => {
