@@ -22,7 +22,7 @@ import { createLogger } from './log.ts'
 import { addOwnershipRemedy } from './ownership.ts'
 import { Service } from './service.ts'
 import { handleSignals } from './signals.ts'
-import { notifySystemd, watchdogIntervalMs } from './systemd.ts'
+import { addSandboxRemedy, notifySystemd, watchdogIntervalMs } from './systemd.ts'
 
 /** Runs a node until the process receives a signal to stop. */
 export async function runDaemon(flags: Flags, terminal: Terminal, version: string): Promise<void> {
@@ -54,7 +54,10 @@ export async function runDaemon(flags: Flags, terminal: Terminal, version: strin
     }
     if (!stopSignal.aborted) await once(stopSignal, 'abort')
   } catch (error) {
-    if (!stopSignal.aborted) throw withRemedy(addOwnershipRemedy(error, general.dataDir))
+    if (!stopSignal.aborted) {
+      const { dataDir } = general
+      throw withRemedy(addSandboxRemedy(addOwnershipRemedy(error, dataDir), dataDir, terminal.env))
+    }
     logger.debug(`the start was interrupted: ${messageOf(error)}`)
   } finally {
     // The systemd unit sends SIGUSR2 instead of SIGTERM when the service is being restarted.

@@ -5,7 +5,8 @@ import { dirname } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { maxTimerDelayMs } from '../cluster/clock.ts'
 import type { Log, LogLevel } from '../cluster/log.ts'
-import { messageOf } from '../model/error.ts'
+import { rootCauseOf } from '../cluster/storage/errors.ts'
+import { LampfieldError, messageOf } from '../model/error.ts'
 import { shellQuote } from '../model/name.ts'
 
 /**
@@ -63,6 +64,37 @@ export async function delayRestart(): Promise<void> {
   // restarts the service during the delay below, the process then exits at once.
   for (const signal of ['SIGTERM', 'SIGUSR2']) process.removeAllListeners(signal)
   await setTimeout(restartDelayMs)
+}
+
+/**
+ * If a start under systemd failed because the unit's sandbox makes the data directory read-only,
+ * returns an error that says how to allow the directory. Returns any other error unchanged.
+ */
+export function addSandboxRemedy(
+  error: unknown,
+  directory: string,
+  env: NodeJS.ProcessEnv,
+): unknown {
+  const isUnusable = error instanceof LampfieldError && error.code === 'data-directory-unusable'
+  if (!isUnusable || env['INVOCATION_ID'] === undefined) return error
+
+  // The sandbox allows the state directory. If that is read-only, its disk is the cause.
+  const stateDirectory = env['STATE_DIRECTORY']
+  if (stateDirectory !== undefined && `${directory}/`.startsWith(`${stateDirectory}/`)) return error
+
+  // On a read-only file system, Node.js reports a failed recursive `mkdir` as ENOENT.
+  const { code, syscall, message: reason } = rootCauseOf(error)
+  const isReadOnly = /read-only/i.test(reason) || (code === 'ENOENT' && syscall === 'mkdir')
+  if (!isReadOnly) return error
+
+  const path = /[\s'"\\]/.test(directory) ? JSON.stringify(directory) : directory
+  return new LampfieldError(
+    'data-directory-unusable',
+    `${directory} cannot be written (${reason}). The sandbox of the systemd unit makes it read-only: ` +
+      'make sure that it exists and belongs to the user of the service, run "systemctl edit lampfield", ' +
+      `and add this line below [Service]: ReadWritePaths=${path.replaceAll('%', '%%')}`,
+    { cause: error },
+  )
 }
 
 /**

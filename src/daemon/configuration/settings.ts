@@ -62,7 +62,7 @@ export const settingDefinitions = {
       'auto',
       (text, directory) =>
         text === 'auto' ? defaultDataDirectory() : resolvePath(text, directory),
-      'Where the node saves its entity ID and persistent states. Each node needs its own. auto is /var/lib/lampfield for root and where it exists, else ~/.local/state/lampfield.',
+      'Where the node saves its entity ID and persistent states. Each node needs its own. auto is /var/lib/lampfield for root and where it exists, else ~/.local/state/lampfield. The systemd service can write to another directory only if its unit lists it in ReadWritePaths=.',
     ),
     listen: listSetting(
       'HOST:PORT',

@@ -24,6 +24,7 @@ import { cli, startNode, type CliResult } from '../../support/cli.ts'
 
 const directory = makeTempDirectory()
 const configFile = join(directory, 'lampfield.conf')
+const readOnlyDisk = join(directory, 'disk')
 const served = await NodeWithApi.start('messages')
 await served.node.settled()
 afterAll(() => served[Symbol.asyncDispose]())
@@ -274,6 +275,39 @@ describe('the daemon', () => {
     closeSync(descriptor)
     expect(await node.stop()).toBe(0)
   })
+
+  test.for([
+    ['an existing directory under systemd', '.', { INVOCATION_ID: '1' }, true],
+    ['a new directory under systemd', 'new/data', { INVOCATION_ID: '1' }, true],
+    ['a directory without systemd', '.', {}, false],
+    [
+      'the state directory, which the sandbox allows',
+      '.',
+      { INVOCATION_ID: '1', STATE_DIRECTORY: readOnlyDisk },
+      false,
+    ],
+  ] as const)(
+    'names the sandbox only if it can be the cause: %s',
+    async ([, path, env, isSandbox], t) => {
+      if (!hasPrerequisites('root', 'unshare', 'mount')) t.skip()
+      mkdirSync(join(readOnlyDisk, 'store'), { recursive: true })
+      const data = join(readOnlyDisk, path)
+
+      const script = 'mount --bind -o ro "$0" "$0" && exec "$@"'
+      const start = [await bundle('src/cli/main.ts'), 'start', '--data-dir', data, '--no-mdns']
+      const { status, stderr } = spawnSync(
+        'unshare',
+        ['--mount', '--net', 'sh', '-c', script, readOnlyDisk, process.execPath, ...start],
+        { env: { PATH: process.env['PATH'], ...env }, encoding: 'utf8', timeout: 60_000 },
+      )
+
+      expect([status, stderr]).toEqual([1, expect.stringContaining(data)])
+      expect(stderr.includes('sandbox') && stderr.endsWith(`ReadWritePaths=${data}\n`)).toBe(
+        isSandbox,
+      )
+      expect(stderr.includes('let this user write')).toBe(!isSandbox)
+    },
+  )
 
   test('advises chown if it previously ran as root', async (t) => {
     if (!hasPrerequisites('root')) t.skip()
