@@ -102,7 +102,7 @@ module.exports = {
     ...layerRules('src/daemon', ['configuration'], []),
     ...layerRules('src/setup', ['files', 'asterisk', 'join'], ['subprocess', 'systemctl', 'wait']),
     ...layerRules('src/setup/asterisk', ['inspect', 'check', 'plan', 'verify', 'apply'], ['marks']),
-    ...layerRules('src/cli', ['import', 'demo', 'commands'], ['command']),
+    ...layerRules('src/cli', ['import', 'demo', 'commands'], ['command', 'release']),
     // The web UI runs in a browser, so it may not import the server's side of the API.
     error(
       'api-of-web-ui',
