@@ -5,17 +5,21 @@
 import type { JSX } from 'preact'
 import { DisplayName, IsolatedText } from '../marks.tsx'
 import { formatValue } from '../format.ts'
+import { mergeAliases } from '../mailbox-aliases.ts'
 import { cardClassOf, formatMatchCount, PagedList, type SearchableCardProps } from './list.tsx'
 
 export function MailboxesCard({ live, search }: SearchableCardProps): JSX.Element {
-  const mailboxes = live.states.sortedEntries('mwi').map(({ key, value, by }) => ({
-    mailbox: key,
-    name: live.phoneBook.nameOfExtension(key),
-    counts: value,
-    server: live.nameOf(by),
-  }))
-  const matching = mailboxes.filter(({ mailbox, name, server }) =>
-    search({ names: [mailbox, name], server }),
+  const mailboxes = mergeAliases(live.states.sortedEntries('mwi')).map(
+    ({ key, value, by, aliases }) => ({
+      mailbox: key,
+      aliases,
+      name: live.phoneBook.nameOfExtension(key),
+      counts: value,
+      server: live.nameOf(by),
+    }),
+  )
+  const matching = mailboxes.filter(({ mailbox, aliases, name, server }) =>
+    search({ names: [mailbox, ...aliases, name], server }),
   )
   const withNewMessages = matching.filter(({ counts }) => counts.newMessages > 0)
   const withoutNewMessages = matching.filter(({ counts }) => counts.newMessages === 0)

@@ -204,3 +204,20 @@ describe('the view by person', () => {
       .toEqual([expect.stringMatching(/^Zoë 105 · Last known at/)])
   })
 })
+
+test('a mailbox and its alias are listed and counted once while their counts are equal', async () => {
+  await using fresh = await NodeWithApi.start('fresh')
+  const counts = { newMessages: 1, oldMessages: 0 }
+  await fresh.node.set('mwi', '102@default', counts)
+  await fresh.node.set('mwi', '102@device', { ...counts, newMessages: 2 })
+  await using page = await browser.newPage()
+  await page.goto(fresh.url)
+  const shownTexts = () => textsOf(page, '#mailboxes h2 small, #mailboxes li > b')
+  await expect.poll(shownTexts).toEqual(['2, 2 with new messages', '102@default', '102@device'])
+
+  await fresh.node.set('mwi', '102@device', counts)
+  await expect.poll(shownTexts).toEqual(['1, 1 with new messages', '102@default'])
+
+  await page.goto(`${fresh.url}/?search=102@device`)
+  await expect.poll(shownTexts).toEqual(['1, 1 with new messages', '102@default'])
+})
