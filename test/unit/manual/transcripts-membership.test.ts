@@ -4,6 +4,7 @@
  */
 import { describe, expect, test, vi } from 'vitest'
 import type { NodeOptions } from '../../../src/cluster/options.ts'
+import type { DeviceState } from '../../../src/model/device-state.ts'
 import { entityIdOf, VirtualServer } from '../../../src/testing/virtual-cluster.ts'
 import { Timeline, type Focus } from '../../support/timeline.ts'
 import { expectTranscript } from '../../support/transcript.ts'
@@ -23,7 +24,7 @@ const device = 'PJSIP/alice'
 interface StartState {
   readonly isStandby?: boolean
   /** The state of `device` that the node publishes from its start. */
-  readonly state?: string
+  readonly state?: DeviceState
 }
 
 class Scenario {
