@@ -19,6 +19,9 @@ export const refusalAdvice = {
 export const withSetupRemedy = (advice: string): string => `${advice} ${setupRemedy}`
 
 const startRemedy = 'Start Asterisk. If it is running, run "lampfield asterisk status" as root.'
+const noReportsAdvice =
+  'If res_pjsip_publish_asterisk.so was unloaded, restart Asterisk. ' +
+  'Otherwise check the name server that Asterisk uses, and the firewall between Asterisk and this node.'
 const publishRefusedRemedy =
   'Run "lampfield asterisk setup". ' +
   'For 401, compare username and password in lampfield.conf with the auth section in pjsip_lampfield.conf. ' +
@@ -36,8 +39,9 @@ export const problemKinds = {
     remedy: startRemedy,
   },
   'no-reports': {
-    meaning: 'Asterisk accepts states, but reports none.',
-    remedy: setupRemedy,
+    meaning:
+      'Asterisk accepts states, but has never reported its own, or has stopped reporting them.',
+    remedy: withSetupRemedy(noReportsAdvice),
   },
   'asterisk-devicestate-refused': {
     meaning: 'Asterisk refuses the device states of this node. The message has the SIP status.',
@@ -83,6 +87,7 @@ const remedyOverrides = {
   'asterisk setup': new Map([
     [startRemedy, ''],
     [setupRemedy, ''],
+    [withSetupRemedy(noReportsAdvice), noReportsAdvice],
     ...Object.values(refusalAdvice).map((advice) => [withSetupRemedy(advice), advice] as const),
   ]),
   'asterisk status': new Map([

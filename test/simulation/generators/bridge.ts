@@ -4,12 +4,13 @@
  * moment, and Asterisk sometimes cannot send its reports.
  *
  * The histories check invariant 11: a shared switch or mailbox changes only when a user or an
- * application changed it.
+ * application changed it. `bridge-alarm.ts` checks the alarm for an Asterisk that cannot report.
  *
  * Usage: `npm run simulate:bridge -- [histories] [first seed] [--verbose] [--hash] [--trace]`
  */
 import assert from 'node:assert/strict'
 import { parseArgs } from 'node:util'
+import { every } from '../../../src/cluster/clock.ts'
 import type { Node } from '../../../src/cluster/node.ts'
 import type { DeviceState } from '../../../src/model/device-state.ts'
 import type { MailboxCounts } from '../../../src/model/mailbox.ts'
@@ -18,6 +19,7 @@ import { VirtualSite } from '../../support/bridge/virtual-site.ts'
 import { waitUntilAllAlive, waitUntil } from '../../support/virtual-wait.ts'
 import { BridgeFingerprint } from '../bridge-fingerprint.ts'
 import { runHistories } from '../run-histories.ts'
+import { ReportAlarmOracle } from './bridge-alarm.ts'
 import { RandomHistory } from './random-history.ts'
 import type { HistoryOptions } from './settings.ts'
 
@@ -147,6 +149,12 @@ class BridgeHistory extends RandomHistory {
         this.clock.after(10_000, poll)
       }
       if (version > 16) poll()
+
+      const alarmOracle = new ReportAlarmOracle(site, maxLossDetectionMs)
+      every(this.clock, 500, () => {
+        const problem = alarmOracle.check(this.now, !this.#sendFaults.has(site))
+        if (problem !== undefined) this.#recordViolation(site, `${problem} at ${this.now} ms`, 21)
+      })
     }
   }
 
@@ -166,6 +174,8 @@ class BridgeHistory extends RandomHistory {
       [asterisk.isBooted, 1, 'voicemail reload', () => asterisk.reloadVoicemail()],
       [asterisk.isBooted, 1, 'Asterisk is overloaded', () => this.#overload(site)],
       [this.#isReporting(site), 2, 'Asterisk cannot send', () => this.#failSends(site)],
+      [this.#isReporting(site), 0.5, 'Asterisk stops publishing', () => this.#withdraw(site)],
+      [bridge !== undefined, 0.5, 'the node stalls', () => this.#stall(site)],
       [asterisk.isRunning, 2, 'Asterisk is killed', () => this.#killAsterisk(site)],
       [
         asterisk.isRunning,
@@ -344,7 +354,7 @@ class BridgeHistory extends RandomHistory {
    * of Asterisk or of the node ends the fault, because no gap can precede the first report.
    */
   async #failSends(site: VirtualSite): Promise<void> {
-    const durationMs = this.random() * this.pick([1000, 8000, 30_000, 60_000])
+    const durationMs = this.random() * this.pick([1000, 8000, 30_000, 60_000, 120_000])
     this.log(site.server.name, `  for ${Math.round(durationMs)} ms`)
     this.#markRecentChangesAtRisk(site)
     site.asterisk.failsToSend = () => true
@@ -361,6 +371,27 @@ class BridgeHistory extends RandomHistory {
     if (this.chance(0.5)) this.#useMailbox(site)
     // Other steps are too quick to span a refresh, so sometimes wait for most of the fault.
     if (this.chance(0.5)) await this.#passWithChecks(0.9 * durationMs)
+  }
+
+  /** Makes Asterisk withdraw its publications for a while. Only a restart of Asterisk ends that. */
+  async #withdraw(site: VirtualSite): Promise<void> {
+    this.#markRecentChangesAtRisk(site)
+    site.asterisk.withdrawPublications()
+    this.#sendFaults.set(site, () => this.#sendFaults.delete(site))
+    await this.#passWithChecks(this.random() * 120_000)
+
+    this.#killAsterisk(site)
+    await this.#startAsterisk(site)
+    this.#reportsMissingUntil.set(site, this.now + maxArrivalMs)
+  }
+
+  /** Suspends the node's process, while Asterisk keeps running. */
+  async #stall(site: VirtualSite): Promise<void> {
+    this.#markRecentChangesAtRisk(site)
+    this.hub.pause(site.server.name)
+    await this.#passWithChecks(this.random() * this.pick([3000, 30_000, 90_000]))
+    this.hub.resume(site.server.name)
+    await this.#passWithChecks(maxArrivalMs)
   }
 
   #markRecentChangesAtRisk(site: VirtualSite): void {
@@ -606,13 +637,13 @@ class BridgeHistory extends RandomHistory {
     }
   }
 
-  #recordViolation(site: VirtualSite, problem: string): void {
-    this.#violations.push(`${site.server.name} ${problem}`)
+  #recordViolation(site: VirtualSite, problem: string, invariant = 11): void {
+    this.#violations.push(`invariant ${invariant}: ${site.server.name} ${problem}`)
   }
 
   async #passWithChecks(ms: number): Promise<void> {
     await this.pass(ms)
-    assert(this.#violations.length === 0, `invariant 11: ${this.#violations[0]}`)
+    assert(this.#violations.length === 0, this.#violations[0])
     this.#assertNoErrors()
   }
 }

@@ -29,6 +29,8 @@ interface OutboundPublication {
 
 /** Stands for the PUBLISH without a body that refreshes an idle publication. */
 const noBody: Body = {}
+/** Stands for the PUBLISH with `Expires: 0`, which has no body either, and ends a publication. */
+const withdrawal: Body = {}
 
 export interface Counts {
   readonly old: number
@@ -129,6 +131,8 @@ export class ScriptedAsterisk {
    * node's name does not resolve. Asterisk then discards the report.
    */
   failsToSend: (report: Body) => boolean = () => false
+  /** The `outbound-publish` sections in pjsip.conf, which Asterisk reads when it starts. */
+  publications: readonly EventPackage[] = eventPackages
   /** The `Custom:` states saved in AstDB. Only locally set states are saved, not received ones. */
   readonly #storedCustomStates = new Map<string, DeviceState>()
   /**
@@ -197,7 +201,7 @@ export class ScriptedAsterisk {
       (data) => this.#receive(data.toString()),
       () => {},
     )
-    for (const name of eventPackages) {
+    for (const name of this.publications) {
       // A real publication begins with a random Call-ID and a random CSeq number.
       const unique = this.#branchCount
       this.#outbound.set(name, { callId: `${name}-${unique}`, queue: [], cseq: 1000 + 7 * unique })
@@ -249,6 +253,21 @@ export class ScriptedAsterisk {
   /** Simulates `core reload`, after which Asterisk asks its peer to send all states again. */
   reload(): void {
     for (const name of eventPackages) this.#publish(name, { type: 'refresh' })
+  }
+
+  /**
+   * Simulates unloading res_pjsip_publish_asterisk.so and loading it again. Asterisk withdraws its
+   * publications, and publishes nothing more until it restarts.
+   */
+  withdrawPublications(): void {
+    for (const [name, outbound] of this.#outbound) {
+      outbound.cancelRefresh?.()
+      outbound.sending?.cancel()
+      outbound.sending = undefined
+      outbound.queue.splice(0, Infinity, withdrawal)
+      this.#sendNext(name, outbound)
+    }
+    this.#outbound.clear()
   }
 
   /** Simulates `voicemail reload`, which publishes every mailbox in the spool. */
@@ -385,13 +404,16 @@ export class ScriptedAsterisk {
     if (this.failsToSend(next)) return this.#sendNext(name, outbound)
 
     const tag = outbound.tag === undefined ? '' : `SIP-If-Match: ${outbound.tag}\r\n`
+    const expires = next === withdrawal ? 0 : this.#lifetimeSeconds
     const text = this.#buildRequest(
       'PUBLISH',
       outbound.callId,
-      `Event: ${name}\r\n${tag}Expires: ${this.#lifetimeSeconds}\r\nContent-Type: application/json\r\n`,
-      next === noBody ? '' : JSON.stringify(next),
+      `Event: ${name}\r\n${tag}Expires: ${expires}\r\nContent-Type: application/json\r\n`,
+      next === noBody || next === withdrawal ? '' : JSON.stringify(next),
       outbound.cseq,
     )
+    if (next === withdrawal) return this.#send(text)
+
     const sending = (outbound.sending = {
       branch: `z9hG4bKPj${this.#branchCount}`,
       cancel: () => {},

@@ -33,6 +33,8 @@ export class VirtualSite {
    * Called for every side effect of the bridge: each datagram, cluster write and file operation.
    */
   onEffect: ((effect: string) => void) | undefined
+  /** Called with each datagram that the node receives, before the bridge handles it. */
+  onDatagram: ((text: string) => void) | undefined
   /** Called with each line of the bridge's debug log. */
   onDebug: ((line: string) => void) | undefined
   /** The contents of the bridge's files, by name. */
@@ -84,6 +86,11 @@ export class VirtualSite {
     return this.server.node
   }
 
+  /** Whether the node's process is suspended, as `hub.pause` does it. Asterisk keeps running. */
+  get isStalled(): boolean {
+    return this.server.cluster.hub.host(this.server.name).isPaused
+  }
+
   /** Starts the node and its bridge. `onStart` runs before Asterisk has reported anything. */
   async startNode(onStart?: (node: Node) => void): Promise<void> {
     const process = (this.#process = { isAlive: true })
@@ -133,7 +140,7 @@ export class VirtualSite {
   }
 
   #watchWrites(node: Node): void {
-    for (const method of ['set', 'unset', 'standBy', 'useEntity'] as const) {
+    for (const method of ['set', 'cleanUp', 'standBy', 'useEntity'] as const) {
       const write: (...args: any[]) => any = node[method].bind(node)
       node[method] = (...args: unknown[]) => {
         this.onEffect?.(`${method} ${JSON.stringify(args)}`)
@@ -147,8 +154,22 @@ export class VirtualSite {
     return {
       now: () => clock.now(),
       wallMs: () => clock.wallMs() + this.server.clockOffsetMs,
-      after: (delayMs, task) => clock.after(delayMs, () => process.isAlive && task()),
+      after: (delayMs, task) => {
+        let isCancelled = false
+        const cancel = clock.after(delayMs, () =>
+          this.#runInNode(() => process.isAlive && !isCancelled && task()),
+        )
+        return () => {
+          isCancelled = true
+          cancel()
+        }
+      },
     }
+  }
+
+  /** Runs a task of the node's process, or holds it back while that process is suspended. */
+  #runInNode(task: () => void): void {
+    this.server.cluster.hub.host(this.server.name).run(task)
   }
 
   /**
@@ -168,11 +189,13 @@ export class VirtualSite {
             if (!process.isAlive || receiver === undefined) return
             this.#deliveredMs =
               Math.max(this.#deliveredMs, clock.now() + 0.2 + 2 * random()) + 0.001
-            clock.after(
-              this.#deliveredMs - clock.now(),
-              () =>
-                this.#receiversByPort.get(to.port) === receiver &&
-                receiver(Buffer.from(text), address),
+            const deliver = (): void => {
+              if (this.#receiversByPort.get(to.port) !== receiver) return
+              if (to.port === ports.node) this.onDatagram?.(text)
+              receiver(Buffer.from(text), address)
+            }
+            clock.after(this.#deliveredMs - clock.now(), () =>
+              to.port === ports.node ? this.#runInNode(deliver) : deliver(),
             )
           },
         }
