@@ -4,6 +4,7 @@
  */
 import { execFileSync } from 'node:child_process'
 import { beforeAll, describe, expect, test, type TestContext } from 'vitest'
+import { fullDescribe } from '../../support/full-level.ts'
 import { createHosts } from '../../support/lan.ts'
 import { sizeAtLevel } from '../../support/level.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
@@ -52,6 +53,15 @@ describe.runIf(hasPrerequisites('root', 'ip', 'nft', 'mmdebstrap'))('a real Aste
     const allow = (): void => nft('flush ruleset')
     t.onTestFinished(allow)
     return allow
+  }
+
+  async function restartWithLifetime(seconds: number): Promise<void> {
+    const edit = `s/^expiration=.*/expiration=${seconds}/`
+    await server.run(`sed -i '${edit}' /etc/asterisk/pjsip_lampfield.conf`)
+    const linksInStep = await watchLog('is in step')
+    await server.killAsterisk()
+    await server.startAsterisk()
+    await until(async () => (await linksInStep()) >= 2)
   }
 
   beforeAll(async () => {
@@ -119,21 +129,38 @@ describe.runIf(hasPrerequisites('root', 'ip', 'nft', 'mmdebstrap'))('a real Aste
     expect(await catchUps()).toBe(1)
   })
 
-  test('causes no loop of catch-ups if each one loses reports', async (t) => {
+  test('causes repairs in series of three while reports get lost, and none afterwards', async (t) => {
     await Promise.all(Array.from({ length: 100 }, (_, lamp) => setInAsterisk(`${lamp}`, 'INUSE')))
     await untilNodeShows('99', 'INUSE')
     const repairs = await watchLog('were lost')
     const warnings = await watchLog('keep getting lost')
 
     // Refuse the first report, and then every 50th.
-    refuseReports(t, 'numgen inc mod 50 0')
+    const allow = refuseReports(t, 'numgen inc mod 50 0')
     await setInAsterisk('0', 'NOT_INUSE')
     await setInAsterisk('1', 'NOT_INUSE')
     await until(async () => (await warnings()) > 0)
     await sleep(sizeAtLevel({ gate: 500, full: 20_000 }))
 
-    expect([await repairs(), await warnings()]).toEqual([3, 1])
-    expect(await server.run('lampfield get Custom:0')).toBe('NOT_INUSE')
+    // The next report reveals any loss that is still unnoticed.
+    allow()
+    await setInAsterisk('2', 'NOT_INUSE')
+    await untilNodeShows('2', 'NOT_INUSE')
+
+    // Wait for longer than the pause between two series.
+    const isQuiet = async (): Promise<boolean> => {
+      const before = await repairs()
+      await sleep(6000)
+      return (await repairs()) === before
+    }
+    await until(isQuiet)
+
+    // Only the last series, which the end of the loss cuts short, has no warning.
+    const lastSeries = (await repairs()) - 3 * (await warnings())
+    expect(lastSeries).toBeOneOf([0, 1, 2, 3])
+    for (const lamp of ['0', '1']) {
+      expect(await server.run(`lampfield get Custom:${lamp}`)).toBe('NOT_INUSE')
+    }
   })
 
   describe('whose publications have a short lifetime', () => {
@@ -147,14 +174,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'nft', 'mmdebstrap'))('a real Aste
       }
     }
 
-    beforeAll(async () => {
-      const edit = `s/^expiration=.*/expiration=${lifetimeSeconds}/`
-      await server.run(`sed -i '${edit}' /etc/asterisk/pjsip_lampfield.conf`)
-      const linksInStep = await watchLog('is in step')
-      await server.killAsterisk()
-      await server.startAsterisk()
-      await until(async () => (await linksInStep()) >= 2)
-    })
+    beforeAll(() => restartWithLifetime(lifetimeSeconds))
 
     test('causes no catch-up while one link or both are idle', async () => {
       const catchUps = await watchCatchUps()
@@ -174,6 +194,35 @@ describe.runIf(hasPrerequisites('root', 'ip', 'nft', 'mmdebstrap'))('a real Aste
       await makeCalls(3)
 
       expect(await server.run('lampfield mwi get 100')).toContain('77 new')
+    })
+  })
+
+  fullDescribe('that stops reporting', () => {
+    beforeAll(() => restartWithLifetime(5))
+
+    const hasAlarm = async (): Promise<boolean> =>
+      (await server.run('lampfield status || true')).includes('reports none')
+
+    test('raises an alarm for as long as it cannot send any report', async (t) => {
+      const allow = refuseReports(t)
+      await setInAsterisk('unreported', 'RINGING')
+      await until(hasAlarm)
+
+      allow()
+      await untilNodeShows('unreported', 'RINGING')
+      await until(async () => !(await hasAlarm()))
+    })
+
+    test('raises an alarm if its module for publishing was unloaded, until it restarts', async () => {
+      await server.run('asterisk -rx "module unload res_pjsip_publish_asterisk.so"')
+      await server.run('asterisk -rx "module load res_pjsip_publish_asterisk.so"')
+      await until(hasAlarm)
+
+      await server.killAsterisk()
+      await server.startAsterisk()
+      await setInAsterisk('reloaded', 'INUSE')
+      await untilNodeShows('reloaded', 'INUSE')
+      await until(async () => !(await hasAlarm()))
     })
   })
 })

@@ -157,6 +157,24 @@ describe('a report that Asterisk cannot send', () => {
     expect(b.asterisk.device('PJSIP/101')).toBe('NOT_INUSE')
   })
 
+  test.each([5, 9, 13])('causes repairs only while one report in %i is lost', async (period) => {
+    const [cluster, a, b] = await startSitePair()
+    const phones = Array.from({ length: 40 }, (_, phone) => `PJSIP/${phone}`)
+    let sentCount = 0
+    a.asterisk.failsToSend = () => ++sentCount % period === 0
+    for (const phone of phones) a.asterisk.set(phone, 'INUSE')
+    await cluster.pass(20_000)
+
+    a.asterisk.failsToSend = () => false
+    await cluster.pass(70_000)
+    const refreshes = deviceRefreshesOf(a)
+    await cluster.pass(70_000)
+
+    expect(refreshes).toBeGreaterThanOrEqual(3)
+    expect(deviceRefreshesOf(a)).toBe(refreshes)
+    expect(phones.filter((phone) => b.asterisk.device(phone) !== 'INUSE')).toEqual([])
+  })
+
   test('causes one repair every five seconds at most, and the last loss is repaired too', async () => {
     const [cluster, a, b] = await startSitePair()
 
