@@ -87,24 +87,66 @@ class Machine {
   }
 }
 
+async function startCluster(pbx1: Machine, pbx2: Machine): Promise<void> {
+  await pbx1.run('lampfield keygen /etc/lampfield/cluster.key')
+  await pbx2.run(`cp ${pbx1.path('etc/lampfield/cluster.key')} /etc/lampfield`)
+  for (const [name, machine] of Object.entries({ pbx1, pbx2 })) {
+    writeFileSync(
+      machine.path('etc/lampfield/lampfield.conf'),
+      `[general]\nname = ${name}\nkey_file = /etc/lampfield/cluster.key\n`,
+    )
+  }
+  await Promise.all([pbx1, pbx2].map((machine) => machine.run('systemctl start lampfield')))
+}
+
 describe("the manual's page on backup", () => {
   test.runIf(hasPrerequisites('root', 'ip', 'unshare', 'mount', 'tar'))(
-    'has working steps for backup, restore and new hardware',
+    'restores servers from a backup that stops no node, except for states set by hand',
+    async (t) => {
+      const machines = new Lan(t, 2).hosts.map((host) => new Machine(t, host))
+      const [pbx1, pbx2] = toTuple(2, machines)
+      const runOnBoth = (script: string): Promise<string[]> =>
+        Promise.all(machines.map((machine) => machine.run(script)))
+      const loseDisk = 'systemctl stop lampfield; rm -r /etc/lampfield/* /var/lib/lampfield/*'
+      const restore = example('backup.md', '-xzf /var/backups/lampfield-config.tar.gz')
+      const listStates = 'lampfield devices --json; lampfield mailboxes --json'
+      const saved = { 'cidname/100': 'Ann', 'desk/1': '007' }
+
+      await startCluster(pbx1, pbx2)
+      await pbx2.run(`lampfield db put desk 1 007; lampfield db put cidname 100 Ann
+lampfield set Custom:door INUSE; lampfield mwi set 100 2`)
+      await pbx1.untilValuesAre(saved)
+
+      const pids = await runOnBoth('cat /var/pid')
+      await pbx1.run(example('backup.md', 'db export'))
+      await runOnBoth(example('backup.md', '-czf /var/backups/lampfield-config.tar.gz'))
+      expect(await runOnBoth('cat /var/pid')).toEqual(pids)
+      expect(await pbx1.run('stat -c %a /var/backups/lampfield-config.tar.gz')).toBe('600\n')
+
+      await pbx2.run(`${loseDisk}\n${restore}`)
+      await pbx2.untilValuesAre(saved)
+      expect(await pbx2.run('lampfield mwi get 100')).toBe('2 new, 0 old\n')
+      expect(await pbx2.run(listStates)).not.toContain('Custom:door')
+
+      await runOnBoth(loseDisk)
+      await runOnBoth(restore)
+      await pbx1.untilValuesAre({})
+      await pbx1.run(example('backup.md', 'db import /var').replace(' desk', ''))
+      await pbx2.untilValuesAre(saved)
+      expect(await pbx2.run(listStates)).toBe('[]\n[]\n')
+    },
+  )
+
+  test.runIf(hasPrerequisites('root', 'ip', 'unshare', 'mount', 'tar'))(
+    'has working steps for the archive of the data directory, and for new hardware',
     async (t) => {
       const machines = new Lan(t, 3).hosts.map((host) => new Machine(t, host))
       const [pbx1, pbx2, spare] = toTuple(3, machines)
       const runOnBoth = (script: string): Promise<unknown> =>
         Promise.all([pbx1, pbx2].map((machine) => machine.run(script)))
-      const [backUp, restore] = [example('backup.md', '-czf'), example('backup.md', '-xzf')]
-      await pbx1.run('lampfield keygen /etc/lampfield/cluster.key')
-      await pbx2.run(`cp ${pbx1.path('etc/lampfield/cluster.key')} /etc/lampfield`)
-      for (const [name, machine] of Object.entries({ pbx1, pbx2 })) {
-        writeFileSync(
-          machine.path('etc/lampfield/lampfield.conf'),
-          `[general]\nname = ${name}\nkey_file = /etc/lampfield/cluster.key\n`,
-        )
-      }
-      await runOnBoth('systemctl start lampfield')
+      const backUp = example('backup.md', '-czf /var/backups/lampfield.tar.gz')
+      const restore = example('backup.md', '-xzf /var/backups/lampfield.tar.gz')
+      await startCluster(pbx1, pbx2)
       await pbx1.run('lampfield db put desk 1 007')
       await pbx2.run(
         'lampfield db put desk 2 old; lampfield db put desk 3 old; lampfield set Custom:door INUSE; lampfield mwi set 100 2',
