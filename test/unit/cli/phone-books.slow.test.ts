@@ -64,7 +64,7 @@ Bo,,Müller,,,,,,,,,030/5550103,,,,,,\r
 
 /** Returns the arguments that the manual's example uses to import the named file. */
 function manualArgsFor(name: string): string[] {
-  const commands = extractCommands(example('values.md', '--number-columns'))
+  const commands = extractCommands(example('values.md', 'google.csv'))
   return commands.find((words) => words.includes(name))!.slice(3)
 }
 
@@ -88,6 +88,19 @@ describe.for(Object.entries(phoneBooks))('the export %s', ([name, content]) => {
       err: expect.stringMatching(/ 2 {2}(0305550101|Middle Name|grouptype)\n[^]* --number-columns/),
     })
     expect(sharedValues()).toEqual({})
+  })
+})
+
+describe("the manual's first phone book", () => {
+  test('is imported with the output that the manual shows', async () => {
+    const script = example('values.md', 'import customers.csv')
+    const [importWords, showWords] = extractCommands(script)
+
+    const imported = await runImport(example('values.md', 'Name,Office'), ...importWords!.slice(3))
+    const shown = await cli([...showWords!, '--data-dir', served.directory])
+
+    const output = imported.err.replace(file, 'customers.csv') + imported.out + shown.out
+    expect(output).toBe(example('values.md', 'imported 3 values'))
   })
 })
 

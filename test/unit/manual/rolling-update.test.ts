@@ -3,7 +3,7 @@ import { runInThisContext } from 'node:vm'
 import { defineChannel, type Node } from 'lampfield'
 import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { pagePathOf, read } from '../../support/manual-pages.ts'
+import { example } from '../../support/manual-pages.ts'
 import { addServers } from '../../support/virtual-cluster.ts'
 
 const flags = defineChannel({
@@ -13,13 +13,12 @@ const flags = defineChannel({
 })
 const options = { channels: [flags], storage: undefined, peers: ['server1', 'server2'] }
 
-const [recipe = ''] =
-  /^## Rolling updates\n[^]*?^## /m.exec(read(pagePathOf('library-deployment.md'))) ?? []
-const waits = recipe.match(/(?<=`)await node\.(until|settled)\([^`]*/g) ?? []
+const recipe = example('library-deployment.md', 'ROLLING_UPDATE')
 
 /** Starts an application that waits as the recipe says, and then gives a flag its default. */
 async function startApplication(node: Node, isUpdate: boolean): Promise<void> {
-  await runInThisContext(`async (node, isUpdate) => { ${waits.join(';')} }`)(node, isUpdate)
+  const env = isUpdate ? { ROLLING_UPDATE: 'yes' } : {}
+  await runInThisContext(`async (node, process) => { ${recipe} }`)(node, { env })
   if (node.get(flags, 'checkout') === undefined) await node.set(flags, 'checkout', false)
 }
 

@@ -1,0 +1,107 @@
+/** Runs the short examples of the manual's library guide on three servers, in virtual time. */
+import { defineChannel, isFiniteNumber, sumReducer } from 'lampfield'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { example, read } from '../support/manual-pages.ts'
+import { startClusterWithShortcuts } from '../support/virtual-cluster.ts'
+import { onOffline } from './fragments/grace-period.ts'
+import { flags, isEnabled, setFlag } from './fragments/lasting-flags.ts'
+import { onOnline } from './fragments/leader-event.ts'
+import { jobs, runIfLeader } from './fragments/leader-job.ts'
+
+const online = defineChannel({ name: 'online', value: isFiniteNumber, reducer: sumReducer })
+
+/** Drops the header, white space and commas, because a page wraps code at another width. */
+const codeOf = (text: string): string => text.replace(/^\/\*\*.*/, '').replaceAll(/[\s,]/g, '')
+
+describe('the library guide', () => {
+  test.for([
+    ['lasting-flags', example('library.md', 'setFlag')],
+    ['leader-job', example('library.md', 'runIfLeader')],
+    ['grace-period', example('library.md', 'onOffline')],
+    ['leader-event', example('library.md', 'onOnline')],
+  ] as const)('prints the fragment %s', ([name, printed]) => {
+    expect(codeOf(printed)).toBe(codeOf(read(`test/examples/fragments/${name}.ts`)))
+  })
+
+  test('has flags that outlive their server, and that any server can change', async () => {
+    const [cluster, a, b, c] = await startClusterWithShortcuts(3, { channels: [flags] })
+    expect(isEnabled(b.node, 'checkout')).toBe(false)
+
+    await setFlag(a.node, 'checkout', true)
+    await cluster.letRun(a.node.settled())
+    a.kill()
+    await cluster.settle()
+    expect(isEnabled(b.node, 'checkout')).toBe(true)
+
+    await setFlag(c.node, 'checkout', false)
+    await cluster.waitFor(() => !isEnabled(b.node, 'checkout'))
+  })
+
+  test('has a job that one server runs, and none that is cut off or restarting', async () => {
+    const [cluster, ...servers] = await startClusterWithShortcuts(3, { channels: [jobs] })
+    const runEverywhere = (): string[] => {
+      const runners: string[] = []
+      for (const { name, node } of servers) {
+        if (node.status === 'running') runIfLeader(node, () => runners.push(name))
+      }
+      return runners
+    }
+    await cluster.pass(10_000)
+    const [first, ...others] = runEverywhere()
+    expect(first).toBeDefined()
+    expect(others).toEqual([])
+
+    const majority = servers.map(({ name }) => name).filter((name) => name !== first)
+    cluster.hub.partition([first!], majority)
+    await cluster.pass(10_000)
+    expect(runEverywhere()).toEqual([expect.toBeOneOf(majority)])
+
+    cluster.hub.heal()
+    await cluster.pass(10_000)
+    expect(runEverywhere()).toEqual([first])
+
+    await servers.find(({ name }) => name === first)!.stop({ returnMs: 15_000 })
+    await cluster.pass(5000)
+    expect(runEverywhere()).toEqual([])
+  })
+
+  test('reports a user as offline only if she stays away for the grace period', async () => {
+    const [cluster, a, b, c] = await startClusterWithShortcuts(3, { channels: [online] })
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
+    onTestFinished(() => void vi.useRealTimers())
+    const reported: string[] = []
+    onOffline(c.node, online, (user) => reported.push(user))
+
+    await a.node.set(online, 'ann', 1)
+    await a.node.set(online, 'bob', 1)
+    await cluster.waitFor(() => c.node.list(online).length === 2)
+    a.kill()
+    await cluster.waitFor(() => c.node.list(online).length === 0)
+    vi.advanceTimersByTime(9000)
+    expect(reported).toEqual([])
+
+    await b.node.set(online, 'ann', 1)
+    await cluster.waitFor(() => c.node.get(online, 'ann') === 1)
+    vi.advanceTimersByTime(60_000)
+    expect(reported).toEqual(['bob'])
+  })
+
+  test('notifies once for each user who comes online, also after the leader has died', async () => {
+    const [cluster, ...servers] = await startClusterWithShortcuts(3, { channels: [online] })
+    const notified: string[] = []
+    for (const { node } of servers) onOnline(node, online, (user) => notified.push(user))
+    await cluster.pass(10_000)
+    const leader = servers.find(({ node }) => node.leader(online)?.status === 'self')!
+    const followers = servers.filter((server) => server !== leader)
+
+    for (const { node } of followers) await node.set(online, 'ann', 1)
+    await cluster.pass(1000)
+    expect(notified).toEqual(['ann'])
+
+    leader.kill()
+    await cluster.settle()
+    await followers[0]!.node.set(online, 'bob', 1)
+    await cluster.pass(1000)
+    expect(notified).toEqual(['ann', 'bob'])
+  })
+})
