@@ -1,10 +1,9 @@
 /**
- * Runs random histories of the engine. A failure prints the command that reproduces it.
- *
- * Usage: `npm run simulate -- [histories] [first seed] [--servers N | --sites | --topologies |
- * --lasting | --joins | --scenes] [--mixed] [--verbose] [--first]`
+ * Runs random histories of the engine. A failure prints the command that reproduces it, and
+ * `npm run simulate -- --help` lists the options.
  */
-import { parseArgs } from 'node:util'
+import { Option } from 'commander'
+import { parseWholeNumber } from './command-line.ts'
 import { Fingerprint } from './fingerprint.ts'
 import { simulateJoins } from './generators/joins.ts'
 import { simulateLasting } from './generators/lasting-values.ts'
@@ -14,39 +13,38 @@ import type { HistoryOptions } from './generators/settings.ts'
 import { simulateSites } from './generators/sites.ts'
 import { simulateTopology } from './generators/topologies/history.ts'
 import { deadlineKinds } from './oracle/deadlines.ts'
-import { runHistories } from './run-histories.ts'
+import { createHistoryCommand, runHistories, type HistoryFlags } from './run-histories.ts'
 
-const booleanFlag = { type: 'boolean', default: false } as const
-const { positionals, values } = parseArgs({
-  allowPositionals: true,
-  options: {
-    servers: { type: 'string', default: '8' },
-    sites: booleanFlag,
-    topologies: booleanFlag,
-    lasting: booleanFlag,
-    joins: booleanFlag,
-    scenes: booleanFlag,
-    mixed: booleanFlag,
-    verbose: booleanFlag,
-    first: booleanFlag,
-    hash: booleanFlag,
-    trace: booleanFlag,
-  },
-})
-const [historyCount = 100, firstSeed = 1] = positionals.map(Number)
-
-const simulators = {
-  lasting: simulateLasting,
-  joins: simulateJoins,
-  topologies: simulateTopology,
-  sites: simulateSites,
-  scenes: simulateRareScenarios,
+/** The kinds of history that have a flag. Without one, the histories take place on a single LAN. */
+const kinds = {
+  sites: { run: simulateSites, help: 'a head office and branches on WAN links' },
+  topologies: { run: simulateTopology, help: 'random topologies with overlapping faults' },
+  lasting: { run: simulateLasting, help: 'deletions, expiries, wrong clocks and damaged disks' },
+  joins: { run: simulateJoins, help: 'empty servers that join across a WAN link' },
+  scenes: { run: simulateRareScenarios, help: 'short scripted histories of rare situations' },
 }
-const [kind, run = simulateOneNetwork] =
-  Object.entries(simulators).find(([name]) => values[name as keyof typeof simulators]) ?? []
+type Kind = keyof typeof kinds
+const kindNames = Object.keys(kinds) as Kind[]
+
+const command = createHistoryCommand('simulate', 'Runs random histories of the engine.')
+  .option('--mixed', 'give each server its own settings (--topologies, --lasting, --joins)', false)
+  .optionsGroup('The kind of history (choose one):')
+  .option('--servers <count>', 'this many servers on one LAN', parseWholeNumber, 8)
+for (const name of kindNames) {
+  const otherKinds = ['servers', ...kindNames].filter((other) => other !== name)
+  command.addOption(new Option(`--${name}`, kinds[name].help).conflicts(otherKinds))
+}
+command.parse()
+
+const [historyCount, firstSeed] = command.processedArgs as [number, number]
+const values = command.opts<
+  HistoryFlags & Partial<Record<Kind, true>> & { servers: number; mixed: boolean }
+>()
+const kind = kindNames.find((name) => values[name])
+const run = kind === undefined ? simulateOneNetwork : kinds[kind].run
 
 if (values.mixed && !(values.lasting || values.joins || values.topologies)) {
-  throw new Error('--mixed needs --topologies, --lasting or --joins')
+  command.error('error: --mixed needs --topologies, --lasting or --joins')
 }
 
 const onAction = (line: string): void => void (values.trace && process.stdout.write(line))
@@ -57,10 +55,22 @@ const flags = values.mixed ? `${kindFlag} --mixed` : kindFlag
 
 const faults = { random: [] as string[], scripted: [] as string[] }
 const options: HistoryOptions = {
-  size: Number(values.servers),
+  size: values.servers,
   isMixed: values.mixed,
   isVerbose: values.verbose,
   onFault: (deadline, origin) => void faults[origin].push(deadline ?? 'none'),
+}
+
+/** Lists how many faults have reached each deadline. Only histories on a single LAN count them. */
+function formatFaultCounts(): string {
+  let text = 'The faults that lasted until each deadline, beside an observer:\n'
+  for (const [deadline, title] of Object.entries({ ...deadlineKinds, none: 'no deadline' })) {
+    const counts = Object.entries(faults).map(
+      ([origin, deadlines]) => `${deadlines.filter((each) => each === deadline).length} ${origin}`,
+    )
+    text += `  ${title}: ${counts.join(', ')}\n`
+  }
+  return text
 }
 
 await runHistories(
@@ -70,6 +80,7 @@ await runHistories(
     stopsAtFailure: values.first,
     hasOwnOutput: values.verbose || fingerprint !== undefined,
     commandOf: (seed) => `npm run simulate -- 1 ${seed} ${flags}`,
+    ...(kind === undefined ? { formatStatistics: formatFaultCounts } : {}),
   },
   (seed) =>
     run(seed, options).finally(() => {
@@ -77,12 +88,3 @@ await runHistories(
       process.stdout.write(`seed ${seed}: ${fingerprint.takeDigest()}\n`)
     }),
 )
-if (kind === undefined) {
-  process.stdout.write('The faults that lasted until each deadline, beside an observer:\n')
-  for (const [deadline, title] of Object.entries({ ...deadlineKinds, none: 'no deadline' })) {
-    const counts = Object.entries(faults).map(
-      ([origin, deadlines]) => `${deadlines.filter((each) => each === deadline).length} ${origin}`,
-    )
-    process.stdout.write(`  ${title}: ${counts.join(', ')}\n`)
-  }
-}

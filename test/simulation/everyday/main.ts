@@ -1,32 +1,39 @@
-/**
- * Compares two releases in everyday scenarios, and prints the results as a table.
- *
- * Usage: `npm run simulate:everyday -- [regular expression for the cases] [--of 0.8] [--against
- * 0.7]`
- */
-import { parseArgs } from 'node:util'
+/** Compares two releases in everyday scenarios, and prints the results as a table. */
+import { Option } from 'commander'
 import { createNode } from 'lampfield'
 import { libraryOf, revisions, type Release } from '../../support/releases.ts'
+import { createCommand } from '../command-line.ts'
 import { cases, compareReleases, tableHeading, formatRow } from './comparison.ts'
 
 const releases = Object.keys(revisions)
-const { positionals, values } = parseArgs({
-  allowPositionals: true,
-  options: {
-    of: { type: 'string', default: 'today' },
-    against: { type: 'string', default: releases.at(-1)! },
-  },
-})
+const releaseOption = (flags: string, help: string, fallback: string): Option =>
+  new Option(flags, help).choices(['today', ...releases]).default(fallback)
 
-async function loadEngine(release: string): Promise<typeof createNode> {
-  if (release === 'today') return createNode
-  if (releases.includes(release)) return libraryOf(release as Release)
-  throw new Error(`there is no release ${release}: use today, ${releases.join(', ')}`)
+const command = createCommand('simulate:everyday', 'Compares two releases in everyday scenarios.')
+  .argument('[pattern...]', 'a regular expression that selects cases by their name')
+  .addOption(releaseOption('--of <release>', 'the release to judge', 'today'))
+  .addOption(releaseOption('--against <release>', 'the release to compare with', releases.at(-1)!))
+  .parse()
+const values = command.opts<Record<'of' | 'against', Release | 'today'>>()
+
+function readPattern(): RegExp {
+  try {
+    return new RegExp(command.args.join(' '))
+  } catch (error) {
+    return command.error(`error: ${(error as SyntaxError).message}`)
+  }
 }
+
+async function loadEngine(release: Release | 'today'): Promise<typeof createNode> {
+  return release === 'today' ? createNode : libraryOf(release)
+}
+
+const pattern = readPattern()
+const selectedCases = cases.filter(({ name }) => pattern.test(name))
+if (selectedCases.length === 0) command.error(`error: no case matches ${pattern}`)
 
 const ours = await loadEngine(values.of)
 const theirs = await loadEngine(values.against)
-const selectedCases = cases.filter(({ name }) => new RegExp(positionals.join(' ')).test(name))
 
 process.stdout.write(`${values.of} / ${values.against}\n${tableHeading}\n`)
 let worseCount = 0
@@ -36,4 +43,4 @@ for (const testCase of selectedCases) {
   process.stdout.write(`${formatRow(testCase, comparison)}\n`)
 }
 process.stdout.write(`${worseCount} of ${selectedCases.length} cases are clearly worse\n`)
-process.exitCode = worseCount === 0 && selectedCases.length > 0 ? 0 : 1
+process.exitCode = worseCount === 0 ? 0 : 1

@@ -1,8 +1,6 @@
 /**
  * Mutation testing: plants each bug from `mutants.ts` in a build of the sources, and verifies that
  * a history or test fails with the bug and passes without it.
- *
- * Usage: `npm run simulate:faults -- [numbers of the mutants]`
  */
 import { execFile, spawn } from 'node:child_process'
 import { readFile, realpath } from 'node:fs/promises'
@@ -13,6 +11,7 @@ import { promisify } from 'node:util'
 import type { OnLoadArgs, OnLoadResult, Plugin } from 'esbuild'
 import { bundleVariant } from '../../support/bundle.ts'
 import { largeHeap } from '../../support/large-heap.ts'
+import { createCommand } from '../command-line.ts'
 import { mutantsByKind, type Mutant, type SimulationKind } from './mutants.ts'
 import { compilePattern } from './pattern.ts'
 
@@ -192,11 +191,22 @@ async function testMutant(
   return { isCaught: true, reason }
 }
 
-const selectedNumbers = process.argv.slice(2).map(Number)
-const queue: Job[] = Object.entries(mutantsByKind)
+const allJobs: Job[] = Object.entries(mutantsByKind)
   .flatMap(([kind, list]) => list.map((mutant) => ({ kind: kind as SimulationKind, mutant })))
   .map((job, index) => ({ ...job, number: index + 1 }))
-  .filter(({ number }) => selectedNumbers.length === 0 || selectedNumbers.includes(number))
+
+const command = createCommand(
+  'simulate:faults',
+  'Checks that a history or test catches each mutant.',
+)
+  .argument('[numbers...]', `the mutants to run, from 1 to ${allJobs.length} (default: all)`)
+  .parse()
+
+function findJob(number: string): Job {
+  return allJobs[Number(number) - 1] ?? command.error(`error: there is no mutant ${number}`)
+}
+
+const queue = command.args.length === 0 ? allJobs : command.args.map(findJob)
 const jobCount = queue.length
 let caughtCount = 0
 
