@@ -38,13 +38,14 @@ export function codeBlocksOf(path: string): { language: string; text: string }[]
 }
 
 /**
- * Returns the first code block of a page that contains `needle`.
+ * Returns the code block of a page that consists of `needle`, or else the first that contains it.
  *
  * Pass both arguments as single-quoted string literals. `unit/manual/manual.test.ts` searches the
  * tests for these calls, and fails if a code block is not used by any test.
  */
 export function example(page: string, needle: string): string {
-  const block = codeBlocksOf(pagePathOf(page)).find(({ text }) => text.includes(needle))
+  const blocks = codeBlocksOf(pagePathOf(page)).filter(({ text }) => text.includes(needle))
+  const block = blocks.find(({ text }) => text.trim() === needle) ?? blocks[0]
   if (block === undefined) throw new Error(`${page} has no example with "${needle}"`)
   return block.text
 }

@@ -4,6 +4,7 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeAll, describe, expect, test as anyTest } from 'vitest'
 import { hasPrerequisites } from '../../support/machine.ts'
+import { comparableLines } from '../../support/manual-output.ts'
 import { example, root } from '../../support/manual-pages.ts'
 
 const test = anyTest.runIf(
@@ -126,22 +127,35 @@ until grep 'listens on' /tmp/test/log; do kill -0 $!; sleep 0.2; done`)
   test('take two nodes through the tutorial', () => {
     const [alpha, beta] = example('tutorial.md', 'lampfield start').split('\n')
     const [set, get] = example('tutorial.md', 'lampfield get').split('\n')
+    const [setRinging, explain] = example('tutorial.md', 'lampfield explain').split('\n')
+    const check = example('tutorial.md', 'lampfield check').trim()
     const untilShown = (state: string): string =>
       `until ${get} | grep -x ${state}; do sleep 0.2; done`
-    const output = runIsolated(`${alpha} >/dev/null 2>&1 &
+    const output = runIsolated(`${alpha} >/tmp/test/log 2>&1 &
+until grep -q 'is open' /tmp/test/log; do kill -0 $!; sleep 0.2; done
 ${beta} >/dev/null 2>&1 &
 until lampfield check --others 1 --data-dir /tmp/lampfield/a >/dev/null 2>&1; do sleep 0.5; done
 ${set}
 ${untilShown('INUSE')}
 curl -fsS http://127.0.0.1:8090/ | grep -o '<title>.*</title>'
 curl -fsS http://127.0.0.1:8091/api/v1/deviceStates/Custom:mystate
-${example('tutorial.md', 'lampfield explain')}
+${setRinging}
+until ${explain} >/tmp/test/explain && grep -q alive /tmp/test/explain; do sleep 0.2; done
+until ${check} >/tmp/test/check; do sleep 0.2; done
 pkill -INT -f '^node .*bin/lampfield start.*alpha'
 wait %1 || true
 ${untilShown('RINGING')}
 ${alpha} >/dev/null 2>&1 &
-${untilShown('RINGINUSE')}`)
-    expect(output).toMatch(/Custom:mystate is RINGINUSE\.[^]*alpha .* INUSE[^]*all agree/)
+${untilShown('RINGINUSE')}
+for name in log explain check; do echo ---; cat /tmp/test/$name; done`)
+
+    const [, log, explained, checked] = output.split('---\n').map(comparableLines)
+    expect(log).toEqual(
+      expect.arrayContaining(comparableLines(example('tutorial.md', 'has started'))),
+    )
+    expect(log).toContain('<time> info beta is alive')
+    expect(explained).toEqual(comparableLines(example('tutorial.md', 'REPORTS')))
+    expect(checked).toEqual(comparableLines(example('tutorial.md', 'all agree')))
     expect(output).toContain('<title>Lampfield')
     expect(output).toContain('"state":"INUSE"')
   })

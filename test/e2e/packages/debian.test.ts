@@ -84,7 +84,9 @@ describe('the Debian package', () => {
       await step('installs and starts the service', async () => {
         const installation = example('install.md', 'apt install')
         const first = `cd /srv && cp first.deb lampfield_1.deb && ${installation.trim()} -y 2>&1 </dev/null && rm lampfield_1.deb`
-        expect(await system.run(first)).toContain('lampfield asterisk setup')
+        expect((await system.run(first)).replaceAll('\r', '')).toContain(
+          example('first-two-pbxs.md', 'Lampfield is installed').trim(),
+        )
         expect(await system.run('ls /usr/share/doc/lampfield/manual')).toContain('install.md')
         expect(await system.run('ls /usr/share/doc/lampfield/examples')).toContain('README.md')
         expect(await system.run('ls /usr/share/doc/lampfield/control')).toBe(

@@ -1,7 +1,7 @@
 /**
- * Recognises the limit that `sites.md` states under "Rare cases": two servers that have both been
- * near a third node count as near each other. If a firewall makes them communicate through a far
- * relay, a short outage of the relay's link can make their lamps blink.
+ * Recognises a limit that `troubleshooting.md` names under "Lamps blink": two servers that have
+ * both been near a third node count as near each other. If a firewall makes them communicate
+ * through a far relay, a short outage of the relay's link can make their lamps blink.
  *
  * The rule reads only the simulated network. It never asks a node which servers it takes for near.
  */

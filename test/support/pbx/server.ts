@@ -65,6 +65,7 @@ case $1 in
   start) begin ;;
   stop) end TERM ;;
   restart) end USR2; begin ;;
+  show) echo LoadState=loaded; echo "MainPID=$(cat /run/lampfield.pid)" ;;
 esac 2>/dev/null`
 
 const manager = `[general]

@@ -1,0 +1,111 @@
+/** Follows the manual's advice for a standby and for a warm spare, with real Asterisks. */
+import { expect, test } from 'vitest'
+import { fullTest } from '../../support/full-level.ts'
+import { hasPrerequisites } from '../../support/machine.ts'
+import { untilPrints, withLanServersNear } from '../../support/manual-output.ts'
+import { example } from '../../support/manual-pages.ts'
+import { freepbx } from '../../support/pbx/freepbx.ts'
+import { notifyMailboxCommand, plainAsterisk } from '../../support/pbx/plain-asterisk.ts'
+import { startPbxServers, type PbxServer } from '../../support/pbx/server.ts'
+import { toTuple } from '../../support/tuple.ts'
+
+const canRun = hasPrerequisites('root', 'ip', 'mmdebstrap')
+const confFile = '/etc/lampfield/lampfield.conf'
+
+test.runIf(canRun)('"lampfield members" lists a standby as the manual shows', async (t) => {
+  const template = {
+    suite: plainAsterisk.suite,
+    files: {
+      'modules.conf': '[modules]\nautoload = yes\nnoload = chan_sip.so\n',
+      'pjsip.conf': '[udp]\ntype = transport\nprotocol = udp\nbind = 0.0.0.0\n',
+    },
+  }
+  const [pbx1, pbx2] = toTuple(2, await startPbxServers(t, [template, template], undefined, false))
+  await pbx1.run('lampfield keygen /etc/lampfield/cluster.key')
+  await pbx2.write('/etc/lampfield/cluster.key', await pbx1.run('cat /etc/lampfield/cluster.key'))
+  const setUp = async (server: PbxServer): Promise<void> => {
+    await server.write(confFile, '[general]\nkey_file = cluster.key\n')
+    await server.run(`chmod 600 /etc/lampfield/cluster.key
+      sed -i 's/^.options..*/&\\nentityid = 02:00:00:00:00:aa/' /etc/asterisk/asterisk.conf`)
+    await server.startAsterisk()
+    await server.run('lampfield asterisk setup --yes')
+  }
+
+  await setUp(pbx2)
+  await pbx2.killAsterisk()
+  await setUp(pbx1)
+  await pbx1.console('devstate change Custom:door INUSE')
+
+  await untilPrints(
+    async () => withLanServersNear(await pbx1.run('lampfield members')),
+    example('pairs.md', 'STANDBY'),
+  )
+})
+
+/** Sets DND and night mode as FreePBX does: in AstDB, and on their lamps. */
+async function setSwitches(server: PbxServer, position: 'on' | 'off'): Promise<void> {
+  const isOn = position === 'on'
+  await server.console(isOn ? 'database put DND 100 YES' : 'database del DND 100')
+  await server.console(`devstate change Custom:DND100 ${isOn ? 'BUSY' : 'UNAVAILABLE'}`)
+  await server.console(`database put DAYNIGHT C0 ${isOn ? 'NIGHT' : 'DAY'}`)
+  await server.console(`devstate change Custom:DAYNIGHT0 ${isOn ? 'INUSE' : 'NOT_INUSE'}`)
+}
+
+async function readSwitches(server: PbxServer): Promise<Record<string, unknown>> {
+  return {
+    hasDnd: (await server.console('database get DND 100')).includes('YES'),
+    dndLamp: await server.device('Custom:DND100'),
+    isNight: (await server.console('database get DAYNIGHT C0')).includes('Value: NIGHT'),
+    nightLamp: await server.device('Custom:DAYNIGHT0'),
+  }
+}
+
+fullTest.runIf(canRun)(
+  'an old copy on a warm spare changes nothing on the main server',
+  async (t) => {
+    const freepbxServer = freepbx({ extensions: [100] })
+    const voicemailTrunk = '[mail]\ntype = endpoint\nincoming_mwi_mailbox = 100@default\n'
+    const template = {
+      ...freepbxServer,
+      files: { ...freepbxServer.files, 'pjsip_custom_post.conf': voicemailTrunk },
+    }
+    const [main, spare] = toTuple(2, await startPbxServers(t, [template, template]))
+    const nightSwitch = example('freepbx.md', 'latest =')
+    const mainConf = `${nightSwitch}[asterisk]\nfollow = dnd\n`
+    await main.write(confFile, mainConf)
+    await spare.write(confFile, nightSwitch + example('pairs.md', 'mailboxes_in'))
+    await Promise.all([main, spare].map((server) => server.run('lampfield asterisk setup --yes')))
+    const switchesOff = {
+      hasDnd: false,
+      dndLamp: 'UNAVAILABLE',
+      isNight: false,
+      nightLamp: 'NOT_INUSE',
+    }
+    const mailboxOn = (server: PbxServer): Promise<string> =>
+      server.run('lampfield mwi get 100@default || true')
+
+    // The copy is made while both switches are on and the mailbox is empty. Before it arrives, the
+    // user turns the switches off, and a caller leaves a message.
+    await setSwitches(main, 'on')
+    await expect.poll(() => spare.run('lampfield db show DND')).toContain('YES')
+    await setSwitches(main, 'off')
+    await main.run(notifyMailboxCommand(1, 0))
+    await expect.poll(() => spare.run('lampfield db show DND')).not.toContain('YES')
+    await expect.poll(() => mailboxOn(spare)).toBe('1 new, 0 old')
+
+    await spare.run(notifyMailboxCommand(0, 0))
+    await setSwitches(spare, 'on')
+    // The spare still shares other devices. Once this later change has arrived, so would the copy.
+    await spare.console('devstate change Custom:door INUSE')
+    await expect.poll(() => main.device('Custom:door')).toBe('INUSE')
+
+    expect(await readSwitches(main)).toEqual(switchesOff)
+    expect(await mailboxOn(main)).toBe('1 new, 0 old')
+
+    // When the spare takes over, it gets the current switches instead of those of the copy.
+    await main.killAsterisk()
+    await spare.write(confFile, mainConf)
+    await spare.run('lampfield asterisk setup --yes')
+    await expect.poll(() => readSwitches(spare)).toEqual(switchesOff)
+  },
+)
