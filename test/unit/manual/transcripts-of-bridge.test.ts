@@ -2,19 +2,15 @@
  * Checks that the transcripts in src/asterisk/transcripts show what the bridge does.
  * `npm run manual` records them again.
  */
-import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { BridgeTranscript } from '../../support/bridge/bridge-transcript.ts'
 import { startSitePair } from '../../support/bridge/site-pair.ts'
-import { root } from '../../support/manual-pages.ts'
+import { expectTranscript } from '../../support/transcript.ts'
 
 const night = 'Custom:night'
 
 const expectFile = (transcript: BridgeTranscript, name: string): Promise<void> =>
-  expect(
-    transcript.format(),
-    'the bridge has changed: if that is intended, run "npm run manual"',
-  ).toMatchFileSnapshot(join(root, 'src/asterisk/transcripts', name))
+  expectTranscript(transcript.format(), `src/asterisk/transcripts/${name}`)
 
 describe('the transcript of the bridge is up to date', () => {
   test('for a restart of Asterisk', async () => {
