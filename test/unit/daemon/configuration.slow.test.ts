@@ -136,7 +136,9 @@ on_change = /bin/no-such-program`
 
   // Earlier releases start with such a line, so refusing it would stop a node after its upgrade.
   test.for(['""', "''", '# later'])('warns of key_file = %s, which turns no key off', (value) => {
-    const keyLine = '[general]\nkey_file = cluster.key'
+    const keyFile = `${configFile}.key`
+    writeFileSync(keyFile, 'ab'.repeat(32), { mode: 0o600 })
+    const keyLine = `[general]\nkey_file = ${keyFile}`
     const { settings, errors, warnings } = parseConfig(`${keyLine}\nkey_file = ${value}`)
     expect(errors).toEqual([])
     expect(warnings).toMatchObject([{ sentence: expect.stringContaining('has no effect') }])
