@@ -17,7 +17,7 @@ describe('the everyday comparison', () => {
   test.for(sampledCases)(
     'finds nothing clearly worse than in the last release: $name',
     async (testCase) => {
-      const comparison = await compareReleases(testCase, createNode, await libraryOf('1.5'))
+      const comparison = await compareReleases(testCase, createNode, await libraryOf('1.6'))
       expect(comparison.worse, `\n${tableHeading}\n${formatRow(testCase, comparison)}\n`).toEqual(
         [],
       )

@@ -17,6 +17,7 @@ export const revisions = {
   '1.3': '4371e9a3',
   '1.4': 'e2faa63a',
   '1.5': '38ab3b9d',
+  '1.6': 'e2911475',
 } as const
 export type Release = keyof typeof revisions
 

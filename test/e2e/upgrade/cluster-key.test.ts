@@ -50,7 +50,7 @@ const keyFiles = [
   { step: 'a rotation', dialler: [newKey, oldKey], listener: [oldKey, newKey] },
 ]
 
-describe.for([...atFullLevel('0.2', '1.0'), '1.5'] as const)(
+describe.for([...atFullLevel('0.2', '1.0', '1.5'), '1.6'] as const)(
   'a cluster key beside %s',
   (release) => {
     describe.for([

@@ -1,5 +1,5 @@
 /**
- * Checks that every command, flag, setting, route, metric and export of releases 0.3.2 to 1.5.0
+ * Checks that every command, flag, setting, route, metric and export of releases 0.3.2 to 1.6.0
  * still exists. The tests in `test/compat` check their behaviour.
  */
 import { execFile, spawn } from 'node:child_process'
