@@ -1,8 +1,10 @@
 import { createNode } from 'lampfield'
 import { describe, expect, test } from 'vitest'
 import { atFullLevel, isFullLevel } from '../support/level.ts'
-import { libraryOf } from '../support/releases.ts'
+import { libraryOf, releasesSince } from '../support/releases.ts'
 import { cases, compareReleases, tableHeading, formatRow } from './everyday/comparison.ts'
+
+const lastRelease = releasesSince('0.2').at(-1)!
 
 const smallCases = cases.filter(({ name }) => !name.includes('mesh'))
 /** The ten-site meshes are the slowest networks, so each scenario runs on a mesh only once. */
@@ -17,7 +19,7 @@ describe('the everyday comparison', () => {
   test.for(sampledCases)(
     'finds nothing clearly worse than in the last release: $name',
     async (testCase) => {
-      const comparison = await compareReleases(testCase, createNode, await libraryOf('1.6'))
+      const comparison = await compareReleases(testCase, createNode, await libraryOf(lastRelease))
       expect(comparison.worse, `\n${tableHeading}\n${formatRow(testCase, comparison)}\n`).toEqual(
         [],
       )
