@@ -50,7 +50,7 @@ jobs:
     timeout-minutes: 30
     defaults:
       run:
-        shell: bash # Git Bash, as the README advises.
+        shell: bash # Git Bash, so that the commands are the same as on the other platforms.
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-node@v7
