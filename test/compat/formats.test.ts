@@ -10,7 +10,7 @@
  * 2. Add a row to the table in `fixtures.ts`.
  * 3. Add a new data directory to the tests in `earlier-releases.test.ts`.
  */
-import { mkdirSync, readdirSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
@@ -38,6 +38,8 @@ async function saveDisk({ disk }: VirtualServer, directory: string): Promise<voi
   await storage.read()
   await Promise.all([...disk].map(([name, value]) => storage.write(name, value)))
   await storage.close()
+  // LevelDB's own log is no part of the data, and can name paths of this machine.
+  rmSync(join(directory, 'store/LOG'))
 }
 
 /** Writes the data directories of two servers. The second stops before the first deletes two keys. */
