@@ -29,6 +29,8 @@ export const fixtures = [
   { since: '0.7', data: '1.1', bridge: '0.6' },
   // A value with a long time to live has a deadline on the running clock.
   { since: '1.2', data: '1.5', bridge: '0.6' },
+  // The journal of mailboxes records the lamps that the node has lit.
+  { since: '1.6', data: '1.5', bridge: '1.6' },
 ] as const
 
 /** The releases that have a `bridge-*` folder. */

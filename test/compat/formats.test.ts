@@ -87,6 +87,7 @@ async function writeJournals(directory: string): Promise<void> {
   local.asterisk.set('PJSIP/100', 'INUSE')
   local.asterisk.setMailbox('100@default', 2)
   remote.asterisk.set('PJSIP/200', 'INUSE')
+  remote.asterisk.setMailbox('200@default', 1)
   remote.asterisk.set('Custom:DAYNIGHT0', 'INUSE')
   remote.asterisk.setSwitch('dnd', '104', 'YES')
   await cluster.pass(1000)
