@@ -86,4 +86,46 @@ describe('an emulated host', () => {
 
     expect(hosts.events).toEqual(['close at 50'])
   })
+
+  test('sends nothing after a kill has closed its first connection', async () => {
+    const hosts = createHosts()
+    const busySocket = connect(hosts)
+    new TcpSocket(hosts.a, hosts.b.address, port).connect()
+
+    hosts.scheduler.after(40, () => {
+      hosts.a.enqueue(() => {
+        busySocket.write(Buffer.from('hello'))
+        hosts.work(30)
+      })
+    })
+    hosts.scheduler.after(50, () => hosts.a.kill())
+    await hosts.scheduler.run()
+
+    expect(hosts.events).toEqual(['hello at 50', 'close at 50', 'close at 50'])
+  })
+
+  test('accepts one connection in each turn, and loses no data of those that wait', async () => {
+    const { scheduler, a, b, work, record, events } = createHosts()
+    const server = new TcpServer(b).on('connection', (socket: TcpSocket) => {
+      record('accepted')
+      socket.on('data', () => record('data'))
+    })
+    server.listen({ port }, () => {})
+
+    // Each turn of the server's event loop takes 10 ms.
+    function runTurn(): void {
+      work(10)
+      if (scheduler.now < 100) scheduler.after(0, () => b.enqueue(runTurn))
+    }
+    b.enqueue(runTurn)
+    for (let count = 0; count < 3; count += 1) {
+      const socket = new TcpSocket(a, b.address, port).connect()
+      socket.on('connect', () => socket.write(Buffer.from('hello')))
+    }
+    await scheduler.run()
+
+    const accepted = events.filter((event) => event.startsWith('accepted'))
+    expect(accepted).toEqual(['accepted at 20', 'accepted at 30', 'accepted at 40'])
+    expect(events.filter((event) => event.startsWith('data'))).toHaveLength(3)
+  })
 })
