@@ -31,17 +31,28 @@ export const quotations: readonly Quotation[] = [
 const daemon = 'Lampfield daemon'
 
 function formatConvergence(tables: string): string {
-  const rows = ['2 nodes', '4 nodes', '8 nodes']
   const columns = ['single change', 'burst', 'after a partition', 'after a crash', 'a node joins']
-  const cellsOf = (row: string): string[] =>
-    columns.map((column) => describeTime(readFigure(tables, 'real', row, `${column} (ms)`)))
+  const cellsOf = (suite: string, row: string): string[] =>
+    columns.map((column) => describeTime(readFigure(tables, suite, row, `${column} (ms)`)))
 
-  const table = tableOf(
-    ['', ...columns],
-    rows.map((row) => [row, ...cellsOf(row)]),
-  )
+  const realRows = ['2 nodes', '4 nodes', '8 nodes'].map((row) => [row, ...cellsOf('real', row)])
+  const largest = emulatedRowsOf(tables).at(-1)!
+  const emulatedRow = [`${largest}, emulated`, ...cellsOf('fleet', largest)]
   const cores = readSection(tables, 'real')?.match(/(\d+)\scores,/)?.[1]
-  return `Its first table is the time until all nodes agree. These are the medians for ${releaseOf(tables, 'real')}, with one process per node on a machine with ${cores} cores:\n\n${table}\n\n${formatLargestCluster(tables)}`
+
+  return [
+    `Its first table is the time until all nodes agree. These are the medians for ${releaseOf(tables, 'real')}, with one process per node on a machine with ${cores} cores:`,
+    tableOf(['', ...columns], [...realRows, emulatedRow]),
+    `The last row is from [another suite](bench/measurements.md#large-clusters), with fewer keys, a partition that silently drops packets, and no time for starting a process. Each emulated host has a processor of its own, which is slowed down by a factor of ${slowdownOf(tables)} to match real nodes.`,
+  ].join('\n\n')
+}
+
+/** Reads the slowdown of the emulated hosts, with its range, from the text below their table. */
+function slowdownOf(tables: string): string {
+  const section = readSection(tables, 'fleet')?.replaceAll('\n', ' ')
+  const slowdown = section?.match(/The slowdown is (.+?), from/)?.[1]
+  if (slowdown === undefined) throw new MissingFigureError('the table of fleet lacks its slowdown')
+  return slowdown
 }
 
 function formatRecovery(tables: string): string {
@@ -130,12 +141,6 @@ function emulatedRowsOf(tables: string): string[] {
   const complete = rows.filter((row) => readSummary(section, row, 'a node joins (ms)'))
   if (complete.length === 0) throw new MissingFigureError('the table of fleet has no complete row')
   return complete.toSorted((a, b) => Number.parseInt(a) - Number.parseInt(b))
-}
-
-function formatLargestCluster(tables: string): string {
-  const row = emulatedRowsOf(tables).at(-1)!
-  const timeOf = (column: string): string => describeTime(readFigure(tables, 'fleet', row, column))
-  return `On [emulated hosts](bench/measurements.md#large-clusters) with a processor each, ${row} agree ${timeOf('single change (ms)')} after a change and ${timeOf('after a crash (ms)')} after a crash.`
 }
 
 function formatLargeClusters(tables: string): string {

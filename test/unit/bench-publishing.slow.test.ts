@@ -14,12 +14,13 @@ function publish(
   rows: readonly string[],
   measures: readonly string[],
   samples: readonly number[],
+  remark = 'All servers ran Asterisk 99.1.',
 ): string {
   const result = new SuiteResult(suite, suites[suite]!, { seed: 1, heartbeatMs: 1, isQuick: false })
   for (const name of rows) {
     for (const measure of measures) result.add({ name }, measure, samples)
   }
-  result.remarks.add('All servers ran Asterisk 99.1.')
+  result.remarks.add(remark)
   return withResult(read(tablesFile), result, { machine: 'Lampfield 9.9.9', load: 1 })
 }
 
@@ -90,4 +91,16 @@ describe('the row of res_corosync', () => {
 
     expect(quote(tables, 'README.md', 'recovery')).toContain('| res_corosync | 70 ms |')
   })
+})
+
+test('the README quotes the whole row of the largest emulated cluster, and its slowdown', () => {
+  const columns = ['single change', 'burst', 'after a partition', 'after a crash', 'a node joins']
+  const measures = columns.map((column) => `${column} (ms)`)
+  const remark = 'The slowdown is 3 (2.5 to 4), from 3 samples.'
+  const tables = publish('fleet', ['25 nodes', '80 nodes'], measures, [70, 70], remark)
+
+  const quotation = quote(tables, 'README.md', 'bench')
+
+  expect(quotation).toContain('| 80 nodes, emulated | 70 ms | 70 ms | 70 ms | 70 ms | 70 ms |')
+  expect(quotation).toContain('a factor of 3 (2.5 to 4)')
 })
