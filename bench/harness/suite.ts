@@ -88,8 +88,8 @@ export interface Suite {
   /** The size options that the suite uses. An option that no chosen suite uses is refused. */
   readonly flags?: readonly SizeFlag[]
   /**
-   * Returns the rows that the suite will produce, so that they can be printed one by one as they
-   * complete. Only suites whose rows can be set on the command line implement this.
+   * Returns the rows that the suite will produce, so that each counts as a step of the progress.
+   * Only suites whose rows can be set on the command line implement this.
    */
   plan?(sizes: Sizes): Plan
   run(bench: Bench): Promise<void>
@@ -126,6 +126,11 @@ export interface Bench {
    * Starts a new row of the result table, and returns the object to which its samples are added.
    */
   beginRow(row: string): Row
+  /**
+   * Returns a property of this machine. Only the suite's first run calls `measure`, so that every
+   * round and both builds work with the same value.
+   */
+  calibrate(measure: () => Promise<number>): Promise<number>
   /** Makes the suite's plot show this timeline instead of the table rows. */
   drawTimeline(timeline: Timeline): void
   /** Adds a note below the result table, for details that are known only at run time. */

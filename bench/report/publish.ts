@@ -6,7 +6,7 @@ import { renderPlot } from './plots.ts'
 import { MissingFigureError, quotations } from './quotations.ts'
 import type { SuiteResult } from './result.ts'
 import { withSection } from './sections.ts'
-import { formatFigure } from './statistics.ts'
+import { formatFigure, oneSampleNote } from './statistics.ts'
 import { renderMarkdownTable } from './table.ts'
 
 export const tablesFile = 'bench/measurements.md'
@@ -56,6 +56,7 @@ export function withResult(
     renderMarkdownTable(result),
     `Suite \`${name}\`: ${conditions}.`,
     ...plot,
+    ...(result.hasOneSample ? [oneSampleNote] : []),
     ...result.footnotes,
   ])
 }

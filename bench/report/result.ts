@@ -2,7 +2,7 @@
  * Collects the samples and footnotes of a suite, from which its table, plot and JSON are produced.
  */
 import type { NetworkKind, Sizes, Suite, Timeline } from '../harness/suite.ts'
-import { oneSampleNote, summarise } from './statistics.ts'
+import { summarise } from './statistics.ts'
 
 const networkTitles: Readonly<Record<NetworkKind, string>> = {
   simulated: 'Simulated clock and network',
@@ -39,6 +39,7 @@ export class SuiteResult {
   readonly leftOut = new Map<string, string>()
   readonly remarks = new Set<string>()
   timeline: Timeline | undefined
+  calibration: number | undefined
 
   readonly #rows = new Map<string, ResultRow>()
 
@@ -63,18 +64,21 @@ export class SuiteResult {
     return this.#rows.size === 0
   }
 
+  /** Whether any figure rests on one sample. */
+  get hasOneSample(): boolean {
+    return this.rows.some(({ samples }) => [...samples.values()].some(({ length }) => length === 1))
+  }
+
   /**
-   * The notes to print below the table: the meaning of its marks, ratios, the suite's remarks, and an
-   * explanation for each skipped measurement.
+   * The notes to print below the table: ratios, the suite's remarks, and an explanation for each
+   * skipped measurement.
    */
   get footnotes(): string[] {
     const omissions = [...this.leftOut].map(
       ([what, reason]) => `Left out: ${what}, because ${reason}.`,
     )
     const ratios = this.suite.printsRatios === true ? this.#formatRatios() : []
-    const cells = this.rows.flatMap(({ samples }) => [...samples.values()])
-    const marks = cells.some(({ length }) => length === 1) ? [oneSampleNote] : []
-    return [...marks, ...ratios, ...this.remarks, ...omissions]
+    return [...ratios, ...this.remarks, ...omissions]
   }
 
   #formatRatios(): string[] {

@@ -4,7 +4,7 @@ import { formatCapped, oneSampleMark, summarise, type Summary } from './statisti
 
 export const cellLegend =
   'A cell such as "500 (330 to 670)" has the median, and the spread in brackets: the whole range, or ' +
-  'the 5th to the 95th percentile for 20 samples or more.'
+  `the 5th to the 95th percentile for 20 samples or more. A figure with ${oneSampleMark} rests on one sample.`
 
 export function headerCellsOf({ measures, suite }: SuiteResult): string[] {
   return ['', ...measures, ...Object.keys(suite.notes ?? {})]
@@ -18,10 +18,6 @@ export function cellsOf({ measures, suite }: SuiteResult, row: ResultRow): strin
   return [labelOf(row), ...figures, ...notes]
 }
 
-/**
- * Renders a result as a Markdown table. The columns are padded, so that it is also readable in a
- * terminal.
- */
 export function renderMarkdownTable(result: SuiteResult): string {
   const head = headerCellsOf(result)
   const body = result.rows.map((row) => cellsOf(result, row))
@@ -35,7 +31,7 @@ export function renderMarkdownTable(result: SuiteResult): string {
     .join('\n')
 }
 
-export function padCells(cells: readonly string[], widths: readonly number[]): string[] {
+function padCells(cells: readonly string[], widths: readonly number[]): string[] {
   return cells.map((cell, column) => cell.padEnd(widths[column]!))
 }
 

@@ -1,68 +1,56 @@
-import { labelOf, type SuiteResult, type RowId } from './result.ts'
-import { cellsOf, headerCellsOf, padCells } from './table.ts'
+/** Prints the results of a benchmark run as text, and its progress on standard error. */
+import { labelOf, type RowId, type SuiteResult } from './result.ts'
+import { cellsOf, headerCellsOf } from './table.ts'
+import { layOutTable, wrap } from './text-layout.ts'
 
-/**
- * Minimum column width, enough for a cell such as "1,600 (1,200 to 1,600)". It is fixed, because
- * rows are printed before the later ones are known.
- */
-const cellWidth = 22
+/** The width of the output if no terminal is attached. */
+const defaultWidth = 120
 const eraseLine = process.stderr.isTTY ? '\r\u001B[K' : ''
 
-/** Prints the progress of a benchmark run, and its result tables row by row. */
 export class Terminal {
-  #lastHeader = ''
-
   constructor(
-    readonly output: NodeJS.WritableStream,
-    readonly stepCount: number,
+    private readonly output: NodeJS.WriteStream,
+    private readonly stepCount: number,
   ) {}
 
+  /** Prints text, wrapped at the width of the terminal. */
   print(text: string): void {
-    process.stderr.write(eraseLine)
-    this.output.write(`${text}\n`)
+    this.#write(text.split('\n').flatMap((line) => wrap(line, this.#width)))
   }
 
   printTitle({ suite, title }: SuiteResult): void {
-    this.#lastHeader = ''
-    this.print(`\n${suite.question}\n${title}.\n`)
+    this.print(`\n\n${suite.question}\n${title}.`)
+  }
+
+  printResult(result: SuiteResult): void {
+    if (!result.isEmpty) {
+      const body = result.rows.map((row) => cellsOf(result, row))
+      this.#write(['', ...layOutTable(headerCellsOf(result), body, this.#width)])
+    }
+
+    const { footnotes } = result
+    if (footnotes.length > 0) this.print(['', ...footnotes].join('\n'))
   }
 
   /**
    * Shows which row is being measured. On a terminal this is a status line, which the next output
    * overwrites.
    */
-  showProgress(step: number, { name, suite }: SuiteResult, row: RowId): void {
+  showProgress(step: number, suite: string, row: RowId): void {
     const { stderr } = process
-    const line = `${this.#stepLabel(step)}, ${name}: ${labelOf(row)}`
+    const line = `Step ${step} of ${this.stepCount}: measuring ${suite}, ${labelOf(row)}`
 
-    if (stderr.isTTY) stderr.write(eraseLine + line.slice(0, stderr.columns - 1))
-    else if (suite.plan === undefined) stderr.write(`${line}\n`)
+    if (stderr.isTTY) stderr.write(eraseLine + line.slice(0, this.#width - 1))
+    else stderr.write(`${line}\n`)
   }
 
-  /**
-   * Prints a result row, unless it has no samples. The table header is printed first if it is new
-   * or its columns have changed.
-   */
-  printRow(step: number, result: SuiteResult, id: RowId, labelWidth: number): void {
-    const row = result.find(id)
-    if (row === undefined) return
-
-    const titles = headerCellsOf(result)
-    const widths = [
-      this.#stepLabel(this.stepCount).length,
-      labelWidth,
-      ...titles.slice(1).map(({ length }) => Math.max(length, cellWidth)),
-    ]
-    const formatLine = (cells: readonly string[]): string =>
-      padCells(cells, widths).join('  ').trimEnd()
-
-    const head = formatLine(['', ...titles])
-    if (head !== this.#lastHeader) this.print(head)
-    this.#lastHeader = head
-    this.print(formatLine([this.#stepLabel(step), ...cellsOf(result, row)]))
+  /** The output of a pipe often ends up on the terminal of standard error. */
+  get #width(): number {
+    return this.output.columns || process.stderr.columns || defaultWidth
   }
 
-  #stepLabel(step: number): string {
-    return `step ${step} of ${this.stepCount}`
+  #write(lines: readonly string[]): void {
+    process.stderr.write(eraseLine)
+    this.output.write(`${lines.join('\n')}\n`)
   }
 }

@@ -80,9 +80,17 @@ describe('npm run bench', () => {
     await until(() => run.code !== undefined, 240_000)
     expect(run).toMatchObject({
       code: 0,
-      err: expect.stringMatching(/Real nodes[^]*step 1 of 12 [^]*Simulated[^]*step 12 of 12 /),
+      err: expect.stringMatching(/Real nodes[^]*Step 1 of 12: [^]*Simulated[^]*Step 12 of 12: /),
     })
     expect(run.err).toContain(`Lampfield ${version}, revision `)
+    expect(run.err.match(/†\s(rests\son\s)?one\ssample/gi)).toHaveLength(1)
+    expect(run.err).toMatch(/^-+ {2}-+.*\n2 nodes +\d/m)
+    expect(run.err).not.toContain('|')
+    expect(run.err.trimEnd().split('\n').slice(-2)).toEqual(
+      [2, 3].map((nodes) =>
+        expect.stringMatching(`^${nodes} nodes agree .+ a change, .+ a partition ends, .+ a crash`),
+      ),
+    )
     const { suites } = JSON.parse(run.out) as BenchOutput
     expect(Object.fromEntries(suites.map((suite) => [suite.name, rowNamesOf(suite)]))).toEqual({
       real: ['2 nodes', '3 nodes'],
@@ -127,7 +135,7 @@ describe('npm run bench', () => {
       // The second row (a partition of one hour) would take minutes, which leaves time to interrupt
       // it.
       const run = startBench('--only tcp-loss --only cuts --nodes 20 --keys 2 --partition 0.1,3600')
-      await until(() => run.err.includes('step 1 of 2 '), 240_000)
+      await until(() => run.err.includes('Step 2 of 2: '), 240_000)
       run.pressCtrlC()
       await until(() => run.code !== undefined)
       expect(run.code).toBe(130)
