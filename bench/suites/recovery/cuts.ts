@@ -10,6 +10,9 @@ import { formatCount, MeasurementError, type Sizes, type Suite } from '../../har
 const writeIntervalSeconds = 10
 const rowName = (seconds: number): string => `${seconds} s partition`
 
+const shortPartitionRemark =
+  'A short partition can heal more slowly than a long one, on real sockets too. Its connections stay open, so the changes wait for TCP, which doubles its pause after each retransmission. In a longer partition, the nodes close those connections and try several times a second to open new ones. Real nodes also need processor time for those handshakes: "--only outages" measures that case.'
+
 function durationsOf({ partitionSeconds, isQuick }: Sizes): readonly number[] {
   return partitionSeconds ?? (isQuick ? [1, 10, 60] : [1, 10, 60, 600])
 }
@@ -18,7 +21,7 @@ export const cuts: Suite = {
   question: 'Does a longer partition take longer to heal in a simulated cluster?',
   title(sizes) {
     const { nodes, keys } = scenarioOf(sizes)
-    return `A network partition splits ${nodes} nodes in half, and each changes ${formatCount(keys, 'key')} every ${writeIntervalSeconds} s. It ends without notice, at a random moment, and times are from then. ${describeNetwork(sizes)}`
+    return `A network partition splits ${nodes} nodes in half, and each changes ${formatCount(keys, 'key')} every ${writeIntervalSeconds} s. It ends without notice, up to 1 s later than stated, and times are from then. ${describeNetwork(sizes)}`
   },
   network: 'simulated',
   flags: ['nodes', 'partition', ...simulationFlags],
@@ -26,6 +29,8 @@ export const cuts: Suite = {
   plan: (sizes) => ({ rows: durationsOf(sizes).map(rowName), nodesMax: scenarioOf(sizes).nodes }),
 
   async run(bench) {
+    bench.remark(shortPartitionRemark)
+
     for (const seconds of durationsOf(bench.sizes)) {
       const row = bench.beginRow(rowName(seconds))
       const simulation = await Simulation.start(bench, scenarioOf(bench.sizes))
