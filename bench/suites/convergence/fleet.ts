@@ -8,11 +8,14 @@ import {
   type Sizes,
   type Suite,
 } from '../../harness/suite.ts'
+import { formatFigure, summarise } from '../../report/statistics.ts'
 import { costColumns, measureCluster as measureRealCluster } from '../cost/scale.ts'
 import type { Emulation, Report } from './fleet/main.ts'
 
 const defaultKeys = 10
 const maxCalibrationNodes = 16
+/** An attempt yields no sample if noise hides the cost of a change. */
+const calibration = { samples: 3, maxAttempts: 5 }
 
 /**
  * One heap holds all nodes, and no host must pay for collecting it. These options make collections
@@ -59,7 +62,7 @@ export const fleet: Suite = {
   }),
 
   async run(bench) {
-    const slowdown = await calibrate(bench)
+    const slowdown = await bench.calibrate(() => measureSlowdown(bench))
 
     for (const nodes of nodeCountsOf(bench.sizes)) {
       const row = bench.beginRow(formatCount(nodes, 'node'))
@@ -72,30 +75,39 @@ export const fleet: Suite = {
  * Measures one cluster size with real and with emulated nodes, and returns the slowdown at which a
  * change costs both the same. Emulated hosts need less, because they share compiled code and caches.
  */
-async function calibrate(bench: Bench): Promise<number> {
+async function measureSlowdown(bench: Bench): Promise<number> {
   const nodes = calibrationNodesOf(bench.sizes)
   const rows = calibrationRowsOf(bench.sizes)
 
-  const realCost = await measureChangeCost(bench.beginRow(rows.real), (row) =>
+  const realCosts = await sampleChangeCosts(bench.beginRow(rows.real), (row) =>
     measureRealCluster(bench, row, 'Lampfield', nodes),
   )
-  const emulatedCost = await measureChangeCost(bench.beginRow(rows.emulated), (row) =>
+  const emulatedCosts = await sampleChangeCosts(bench.beginRow(rows.emulated), (row) =>
     emulate(bench, row, { nodes, slowdown: 1, isCalibration: true }),
   )
 
-  const slowdown = Math.max(1, Number((realCost / emulatedCost).toFixed(1)))
-  const build = bench.isBaseline ? ' of the baseline' : ''
+  const ratios = realCosts.map((cost, index) => Math.max(1, cost / emulatedCosts[index]!))
+  const { low, median, high } = summarise(ratios)
   bench.remark(
-    `The slowdown${build} is ${slowdown}, from the processor time for a change in the two rows with ${nodes} nodes that calibrate it.`,
+    `The slowdown is ${formatFigure(median)} (${formatFigure(low)} to ${formatFigure(high)}), from ${ratios.length} samples of the processor time for a change in each of the two rows with ${nodes} nodes that calibrate it.`,
   )
-  return slowdown
+  return Number(median.toPrecision(2))
+}
+
+type Measure = (row: Pick<Row, 'add'>) => Promise<void>
+
+async function sampleChangeCosts(row: Row, measure: Measure): Promise<number[]> {
+  const costs: number[] = []
+  for (let attempt = 0; attempt < calibration.maxAttempts; attempt += 1) {
+    const cost = await measureChangeCost(row, measure)
+    if (cost > 0) costs.push(cost)
+    if (costs.length === calibration.samples) return costs
+  }
+  throw new MeasurementError('noise hid the cost of a change')
 }
 
 /** Adds only the cost columns of a measurement to a row, and returns the cost of a change. */
-async function measureChangeCost(
-  row: Row,
-  measure: (row: Pick<Row, 'add'>) => Promise<void>,
-): Promise<number> {
+async function measureChangeCost(row: Row, measure: Measure): Promise<number> {
   const columns: readonly string[] = Object.values(costColumns)
   let changeCost = Number.NaN
 
@@ -106,7 +118,6 @@ async function measureChangeCost(
     },
   })
 
-  if (!(changeCost > 0)) throw new MeasurementError('noise hid the cost of a change')
   return changeCost
 }
 

@@ -46,7 +46,9 @@ describe.runIf(hasPrerequisites('root', 'unshare', 'ip', 'mount', 'openssl'))(
       const [{ figures, remarks, leftOut }] = suites
 
       expect(leftOut).toEqual({})
-      expect(remarks).toEqual([expect.stringMatching(/^The slowdown is [\d.]+,/)])
+      expect(remarks).toEqual([
+        expect.stringMatching(/^The slowdown is [\d.]+ \([\d.]+ to [\d.]+\), from 3 /),
+      ])
       expect(Object.keys(figures['processor for a change (µs)']!)).toEqual([
         '3 real nodes',
         '3 nodes, without slowdown',
@@ -56,6 +58,7 @@ describe.runIf(hasPrerequisites('root', 'unshare', 'ip', 'mount', 'openssl'))(
         'single change',
         'burst',
         'after a partition',
+        'after an outage of 6.5 s',
         'after a crash',
         'a node joins',
       ]) {

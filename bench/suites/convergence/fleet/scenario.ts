@@ -10,6 +10,13 @@ const startWithinMs = 1000
 /** The time in which the syncs that follow new connections end. */
 const calmMs = 2000
 const samples = { idle: 3, changes: 100, bursts: 3, faults: 3 }
+/**
+ * The length of the longer partition. It shows how a cluster heals once the isolated node has missed
+ * a heartbeat, so a cluster with a longer heartbeat interval skips it.
+ */
+const outageMs = 6500
+
+const heartbeatMsOf = ({ nodes }: Scenario): number => 1000 * Math.max(1, nodes / 10)
 
 export interface Scenario {
   readonly nodes: number
@@ -34,7 +41,7 @@ export async function runScenario(servers: Servers, scenario: Scenario, row: Col
     }
 
     for (const round of range(samples.faults)) {
-      await measurePartition(servers, scenario, round, row)
+      await measurePartitions(servers, scenario, round, row)
       await measureRestart(servers, scenario, row)
     }
   } finally {
@@ -61,8 +68,8 @@ async function measureStart(servers: Servers, { nodes, keys }: Scenario, row: Co
  * Measures an idle node, and then single changes. Each period is a whole number of heartbeat
  * intervals, because nodes that started together send their heartbeats together.
  */
-async function measureCosts(servers: Servers, { nodes }: Scenario, row: Columns) {
-  const heartbeatMs = 1000 * Math.max(1, nodes / 10)
+async function measureCosts(servers: Servers, scenario: Scenario, row: Columns) {
+  const heartbeatMs = heartbeatMsOf(scenario)
   const periodMs = heartbeatMs * Math.ceil(3000 / heartbeatMs)
 
   const idleShares: number[] = []
@@ -89,22 +96,45 @@ async function measureCosts(servers: Servers, { nodes }: Scenario, row: Columns)
   row.add('single change (ms)', ...timesMs)
 }
 
-/** Isolates one host until the others have dropped its states, and both sides have changed keys. */
-async function measurePartition(servers: Servers, { keys }: Scenario, round: number, row: Columns) {
+async function measurePartitions(
+  servers: Servers,
+  scenario: Scenario,
+  round: number,
+  row: Columns,
+) {
+  row.add('silent host detected (ms)', await isolateHost(servers, scenario, `Partition${round}`))
+  await sleep((timerCycleMs * (round + Math.random())) / samples.faults)
+  row.add('after a partition (ms)', await timeHealing(servers))
+  if (heartbeatMsOf(scenario) >= outageMs) return
+
+  const outage = sleep(outageMs)
+  await isolateHost(servers, scenario, `Outage${round}`)
+  await outage
+  row.add(`after an outage of ${outageMs / 1000} s (ms)`, await timeHealing(servers))
+}
+
+/**
+ * Isolates the last host, and returns the time until the others have dropped its states. Both sides
+ * then write a new group of keys.
+ */
+async function isolateHost(servers: Servers, { keys }: Scenario, group: string): Promise<number> {
   const others = servers.all
   const isolated = others.pop()!
 
   isolated.isFaulty = true
   isolated.host.isIsolated = true
-  row.add('silent host detected (ms)', await servers.timeAgreement(others))
+  const detectedMs = await servers.timeAgreement(others)
 
-  for (const server of [others[0]!, isolated]) server.write(`Round${round}`, keys, 'BUSY')
+  for (const server of [others[0]!, isolated]) server.write(group, keys, 'BUSY')
   await servers.timeAgreement(others)
-  await sleep((timerCycleMs * (round + Math.random())) / samples.faults)
+  return detectedMs
+}
 
-  isolated.host.isIsolated = false
-  row.add('after a partition (ms)', await servers.timeAgreement())
+async function timeHealing(servers: Servers): Promise<number> {
+  servers.all.at(-1)!.host.isIsolated = false
+  const elapsedMs = await servers.timeAgreement()
   await settle(servers)
+  return elapsedMs
 }
 
 async function measureRestart(servers: Servers, { nodes, keys }: Scenario, row: Columns) {
