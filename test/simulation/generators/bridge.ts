@@ -9,7 +9,6 @@
  * Usage: `npm run simulate:bridge -- [histories] [first seed] [--verbose] [--hash] [--trace]`
  */
 import assert from 'node:assert/strict'
-import { parseArgs } from 'node:util'
 import { every } from '../../../src/cluster/clock.ts'
 import type { Node } from '../../../src/cluster/node.ts'
 import type { DeviceState } from '../../../src/model/device-state.ts'
@@ -18,7 +17,7 @@ import type { Counts } from '../../support/bridge/scripted-asterisk.ts'
 import { VirtualSite } from '../../support/bridge/virtual-site.ts'
 import { waitUntilAllAlive, waitUntil } from '../../support/virtual-wait.ts'
 import { BridgeFingerprint } from '../bridge-fingerprint.ts'
-import { runHistories } from '../run-histories.ts'
+import { createHistoryCommand, runHistories, type HistoryFlags } from '../run-histories.ts'
 import { ReportAlarmOracle } from './bridge-alarm.ts'
 import { RandomHistory } from './random-history.ts'
 import type { HistoryOptions } from './settings.ts'
@@ -653,12 +652,10 @@ export const simulateBridge = (seed: number, options: BridgeOptions = {}): Promi
   new BridgeHistory(seed, options).run()
 
 if (process.argv[1] === import.meta.filename) {
-  const booleanFlag = { type: 'boolean', default: false } as const
-  const { positionals, values } = parseArgs({
-    allowPositionals: true,
-    options: { verbose: booleanFlag, first: booleanFlag, hash: booleanFlag, trace: booleanFlag },
-  })
-  const [count = 100, firstSeed = 1] = positionals.map(Number)
+  const description = 'Runs random histories of servers with a scripted Asterisk.'
+  const command = createHistoryCommand('simulate:bridge', description).parse()
+  const [count, firstSeed] = command.processedArgs as [number, number]
+  const values = command.opts<HistoryFlags>()
   const run = {
     firstSeed,
     count,
