@@ -139,6 +139,8 @@ describe('the arguments of the library', () => {
     [/line 3 is not a key/, `/key/swarm/psk/1.0.0/\n/base16/\n${'0a'.repeat(31)}\n`],
     [/line 2 is not a key/, `${'0a'.repeat(32)}\n${'0a'.repeat(31)}\n`],
     [/it has no key/, '/key/swarm/psk/1.0.0/\n/base16/\n'],
+    // This file has exactly as many bytes as a key.
+    [/valid key file \(it has no key/, '/key/swarm/psk/1.0.0/\n/base16/\n\n'],
     [/this one has 1\d/, '# no key yet'],
     [/this one has \d/, '\n'],
     [/there are 9 cluster keys/, `${'0a'.repeat(32)}\n`.repeat(9)],
