@@ -134,6 +134,16 @@ on_change = /bin/no-such-program`
     },
   )
 
+  test.for([
+    [{ peer: [''] }, {}],
+    [{}, { LAMPFIELD_PEER: ',' }],
+  ] as const)('keeps the peers of the file beside the empty list %j %j', ([flags, env]) => {
+    const text = '[general]\npeer = 10.0.0.2'
+    const { settings, errors } = parseConfig(text, flags, env)
+    expect(errors).toEqual([])
+    expect(settings).toEqual(parseConfig(text).settings)
+  })
+
   // Earlier releases start with such a line, so refusing it would stop a node after its upgrade.
   test.for(['""', "''", '# later'])('warns of key_file = %s, which turns no key off', (value) => {
     const keyFile = `${configFile}.key`

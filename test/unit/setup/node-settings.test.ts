@@ -23,6 +23,15 @@ test('a semicolon in a value that the setup writes to lampfield.conf starts no c
   ])
 })
 
+test('an empty list in lampfield.conf does not keep the setup from adding its items', () => {
+  writeFileSync(config, '[asterisk]\nuser =\n')
+  const draft = new Draft()
+
+  planNodeSettings(draft, new NodeConf({ config }, {}), [['user', '200, PJSIP/5001']])
+
+  expect(draft.readText(config)).toContain('user = 200, PJSIP/5001')
+})
+
 describe('the setup and a block comment in lampfield.conf', () => {
   const tag = '; by "lampfield asterisk setup"'
 

@@ -3,7 +3,7 @@
  * lampfield.conf, and their removal by `--undo`. Settings made by the administrator are never
  * overwritten.
  */
-import type { ConfLine } from '../../../daemon/configuration/conf-file.ts'
+import type { ConfEntry, ConfLine } from '../../../daemon/configuration/conf-file.ts'
 import { findEntries, formatSetting, withLinesInSection } from '../../files/conf-editor.ts'
 import { toUtf8Content, type Draft } from '../../files/draft.ts'
 import { isSetupLine, readConfLines, type NodeConf } from '../inspect/node-conf.ts'
@@ -24,7 +24,11 @@ export function planNodeSettings(
   settings: readonly NodeSetting[],
 ): void {
   const currentLines = readConfLines(draft, file)
-  const manualKeys = findManualKeys(currentLines)
+  // An empty list, as a template leaves it, must not keep the setup from adding its own items.
+  const filledEntries = findManualEntries(currentLines).filter(({ rawValue }) =>
+    /[^\s,]/.test(rawValue),
+  )
+  const manualKeys = new Set(filledEntries.map(({ key }) => key))
   const wantedLines = settings
     .filter(([key]) => !manualKeys.has(key))
     .map(([key, value]) => formatSetting(key, value))
@@ -52,7 +56,7 @@ export function planNodeSettingsRemoval(draft: Draft, { file, isSetUp }: NodeCon
   // `--undo` normally removes an [asterisk] header that the setup added. Leave the header in place
   // if the administrator has since put settings under it.
   const currentLines = readConfLines(draft, file)
-  const needsHeader = findManualKeys(currentLines).size > 0
+  const needsHeader = findManualEntries(currentLines).length > 0
   const untagNeededHeader = (line: ConfLine): ConfLine =>
     needsHeader && isSetupLine(line) && line.header === 'asterisk'
       ? { ...line, text: '[asterisk]' }
@@ -71,6 +75,6 @@ const manualTextOf = (lines: readonly ConfLine[]): string =>
     .map(({ text }) => text)
     .join('\n')
 
-/** Returns the keys that the administrator has set in the [asterisk] section. */
-const findManualKeys = (lines: readonly ConfLine[]): Set<string> =>
-  new Set(findEntries(manualTextOf(lines), 'asterisk').map(({ key }) => key))
+/** Returns the entries that the administrator has written in the [asterisk] section. */
+const findManualEntries = (lines: readonly ConfLine[]): readonly ConfEntry[] =>
+  findEntries(manualTextOf(lines), 'asterisk')
