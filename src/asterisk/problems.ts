@@ -21,7 +21,8 @@ export const withSetupRemedy = (advice: string): string => `${advice} ${setupRem
 const startRemedy = 'Start Asterisk. If it is running, run "lampfield asterisk status" as root.'
 const noReportsAdvice =
   'If res_pjsip_publish_asterisk.so was unloaded, restart Asterisk. ' +
-  'Otherwise check the name server that Asterisk uses, and the firewall between Asterisk and this node.'
+  'Otherwise check the name server that Asterisk uses, the firewall between Asterisk and this node, ' +
+  'and whether pjsip.conf filters out all devices.'
 const publishRefusedRemedy =
   'Run "lampfield asterisk setup". ' +
   'For 401, compare username and password in lampfield.conf with the auth section in pjsip_lampfield.conf. ' +

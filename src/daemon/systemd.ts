@@ -90,8 +90,8 @@ export function addSandboxRemedy(
   const path = /[\s'"\\]/.test(directory) ? JSON.stringify(directory) : directory
   return new LampfieldError(
     'data-directory-unusable',
-    `${directory} cannot be written (${reason}). The sandbox of the systemd unit makes it read-only: ` +
-      'make sure that it exists and belongs to the user of the service, run "systemctl edit lampfield", ' +
+    `${directory} cannot be written (${reason}). Unless its disk is mounted read-only, the cause is the sandbox of the systemd unit: ` +
+      'make sure that the directory exists and belongs to the user of the service, run "systemctl edit lampfield", ' +
       `and add this line below [Service]: ReadWritePaths=${path.replaceAll('%', '%%')}`,
     { cause: error },
   )
