@@ -224,7 +224,7 @@ function formatLastingItem({ key, entry }: LastingItem): string {
 }
 
 function formatEntry(key: string, entry: WrittenEntry | undefined): string {
-  if (entry === undefined) return `${key} is removed from the feed`
+  if (entry === undefined) return `${key} leaves this feed, without a tombstone`
 
   const ttl = entry.metadata?.ttl
   const text = formatValue(key, entry.value)

@@ -281,7 +281,8 @@ describe('the transcript of failure detection is up to date', () => {
     timeline.comment(
       "The relay's next incarnation, pbx2#2, brings a new heartbeat of pbx3 (row 3). No lamp has changed.",
       'The first handshake of a process is slow, so pbx2#2 looks far until it has answered a ping. For that',
-      'moment, pbx3 behind it has the WAN timeout too, and is back in row 4.',
+      'moment, pbx3 gets the longer WAN timeout too, so it still has time to refute (row 4). When the ping',
+      'is answered, row 5 applies again until the heartbeat of pbx3 arrives.',
     )
     timeline.action('pbx2', 'starts')
     await scenario.start(pbx2)
@@ -391,7 +392,7 @@ describe('the transcript of the election is up to date', () => {
     await scenario.passUntil(1.6)
 
     timeline.comment(
-      'pbx3 has now heard pbx1 more than 2.5 heartbeats after pbx2, so pbx2 lags (row 4).',
+      'On pbx3, the last message of pbx1 is now over 2.5 heartbeats newer than that of pbx2. So pbx2 lags (row 4).',
     )
     await scenario.until('pbx3 elects pbx1')
 

@@ -34,8 +34,8 @@ describe('the transcript of the bridge is up to date', () => {
     await cluster.pass(5000)
 
     transcript.comment(
-      'Asterisk starts. Its first PUBLISH tells the node so, but Asterisk ignores the response',
-      'until it has finished booting.',
+      'Asterisk starts, which its first PUBLISH reveals. The node sends a handshake: a request that',
+      'only tests whether Asterisk listens. Asterisk ignores everything until it has finished booting.',
     )
     pbx1.asterisk.ownStates.set('PJSIP/alice', 'NOT_INUSE')
     await pbx1.asterisk.start(2000)
@@ -45,7 +45,7 @@ describe('the transcript of the bridge is up to date', () => {
       'Asterisk has booted, and accepts the handshake. The node sends a marker, and the state of Bob,',
       'which Asterisk has forgotten. Asterisk reports its own old value of the switch. That report',
       'arrives before the marker, so it is late, and does not end night mode. The node corrects',
-      'Asterisk instead, and sends a second marker, after which it expects no more echo.',
+      'Asterisk instead, and sends a second marker, which returns after any echo of that correction.',
     )
     await cluster.pass(5000)
 
