@@ -23,8 +23,8 @@ test('a semicolon in a value that the setup writes to lampfield.conf starts no c
   ])
 })
 
-test('an empty list in lampfield.conf does not keep the setup from adding its items', () => {
-  writeFileSync(config, '[asterisk]\nuser =\n')
+test.for(['user =', 'user = ""'])('%s does not keep the setup from adding users', (line) => {
+  writeFileSync(config, `[asterisk]\n${line}\n`)
   const draft = new Draft()
 
   planNodeSettings(draft, new NodeConf({ config }, {}), [['user', '200, PJSIP/5001']])
