@@ -37,8 +37,8 @@ describe.runIf(hasPrerequisites('root', 'unshare', 'ip', 'mount', 'openssl'))(
       expect(runBench(parent, '--only discovery --nodes 2')).toContain('"2 nodes":[')
     })
 
-    test('calibrates emulated hosts against real nodes, and then times each fault', () => {
-      const { suites } = JSON.parse(runBench('/mnt', '--only fleet --nodes 3')) as {
+    test('calibrates emulated hosts once, and then times each fault on both builds', () => {
+      const { suites } = JSON.parse(runBench('/mnt', '--only fleet --nodes 3 --against .')) as {
         suites: [
           { figures: Record<string, Record<string, number[]>>; remarks: string[]; leftOut: object },
         ]
@@ -53,6 +53,7 @@ describe.runIf(hasPrerequisites('root', 'unshare', 'ip', 'mount', 'openssl'))(
         '3 real nodes',
         '3 nodes, without slowdown',
         '3 nodes',
+        '3 nodes (.)',
       ])
       for (const column of [
         'single change',
@@ -66,7 +67,7 @@ describe.runIf(hasPrerequisites('root', 'unshare', 'ip', 'mount', 'openssl'))(
       }
       // The manual promises that a node tolerates a silence of 2 seconds.
       expect(Math.min(...figures['silent host detected (ms)']!['3 nodes']!)).toBeGreaterThan(2000)
-      expect(figures['false deaths']).toEqual({ '3 nodes': [0] })
+      expect(figures['false deaths']).toEqual({ '3 nodes': [0], '3 nodes (.)': [0] })
     })
   },
 )
