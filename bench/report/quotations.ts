@@ -3,7 +3,6 @@
  * measurements.md, so the documents cannot disagree with those tables.
  */
 import { limitMs, partitionMs } from '../suites/asterisk/recovery.ts'
-import { costColumns } from '../suites/cost/scale.ts'
 import { readSection } from './sections.ts'
 import { formatFigure, formatCapped } from './statistics.ts'
 import { readSummary, type TableCell } from './table.ts'
@@ -25,7 +24,6 @@ export const quotations: readonly Quotation[] = [
   { file: 'README.md', section: 'bench', quote: formatConvergence },
   { file: 'README.md', section: 'recovery', quote: formatRecovery },
   { file: 'bench/README.md', section: 'bench', quote: formatFindings },
-  { file: 'src/manual/limits.md', section: 'bench', quote: formatLargeClusters },
 ]
 
 const daemon = 'Lampfield daemon'
@@ -43,7 +41,7 @@ function formatConvergence(tables: string): string {
   return [
     `Its first table is the time until all nodes agree. These are the medians for ${releaseOf(tables, 'real')}, with one process per node on a machine with ${cores} cores:`,
     tableOf(['', ...columns], [...realRows, emulatedRow]),
-    `The last row is from [another suite](bench/measurements.md#large-clusters), with fewer keys, a partition that silently drops packets, and no time for starting a process. Each emulated host has a processor of its own, which is slowed down by a factor of ${slowdownOf(tables)} to match real nodes.`,
+    `The last row is from [another benchmark suite](bench/measurements.md#large-clusters), which runs all nodes in one process and calculates the times as if each had its own processor. To match real nodes, it slows those processors down by a factor of ${slowdownOf(tables)}. That suite uses fewer devices, its partition silently drops packets, and its times do not include starting a process.`,
   ].join('\n\n')
 }
 
@@ -141,24 +139,6 @@ function emulatedRowsOf(tables: string): string[] {
   const complete = rows.filter((row) => readSummary(section, row, 'a node joins (ms)'))
   if (complete.length === 0) throw new MissingFigureError('the table of fleet has no complete row')
   return complete.toSorted((a, b) => Number.parseInt(a) - Number.parseInt(b))
-}
-
-function formatLargeClusters(tables: string): string {
-  const rows = emulatedRowsOf(tables)
-  const lineOf = (name: string, column: string): string[] => {
-    const cells = rows.map((row) => readFigure(tables, 'fleet', row, column))
-    return [withSampleNote(name, cells[0]!), ...cells.map(({ median }) => formatFigure(median))]
-  }
-
-  return tableOf(
-    ['', ...rows],
-    [
-      lineOf('all start and connect, in seconds', costColumns.start),
-      lineOf('a change reaches all, in ms', 'single change (ms)'),
-      lineOf('CPU of each node for a change, in µs', costColumns.changeCpu),
-      lineOf('CPU of an idle node, in % of a core', costColumns.idleCpu),
-    ],
-  )
 }
 
 function tableOf(head: readonly string[], body: readonly (readonly string[])[]): string {

@@ -5,7 +5,6 @@ import { quotations } from '../../bench/report/quotations.ts'
 import { SuiteResult } from '../../bench/report/result.ts'
 import { readSection } from '../../bench/report/sections.ts'
 import { suites } from '../../bench/suites.ts'
-import { costColumns } from '../../bench/suites/cost/scale.ts'
 import { read } from '../support/manual-pages.ts'
 
 /** Returns measurements.md after a run of a suite in which every cell got the same samples. */
@@ -14,7 +13,7 @@ function publish(
   rows: readonly string[],
   measures: readonly string[],
   samples: readonly number[],
-  remark = 'All servers ran Asterisk 99.1.',
+  remark = 'All servers ran Asterisk 99.1. The slowdown is 3, from 3 samples.',
 ): string {
   const result = new SuiteResult(suite, suites[suite]!, { seed: 1, heartbeatMs: 1, isQuick: false })
   for (const name of rows) {
@@ -31,6 +30,14 @@ function quote(tables: string, file: string, section: string): string {
 const recoveryColumns = ['Asterisk crashes', 'a restart', 'power loss', 'a partition heals'].map(
   (column) => `${column} (ms)`,
 )
+
+const convergenceColumns = [
+  'single change',
+  'burst',
+  'after a partition',
+  'after a crash',
+  'a node joins',
+].map((column) => `${column} (ms)`)
 
 describe('a figure that rests on one sample', () => {
   const cases = [
@@ -53,10 +60,10 @@ describe('a figure that rests on one sample', () => {
     {
       suite: 'fleet',
       rows: ['25 nodes'],
-      measures: [...Object.values(costColumns), 'single change (ms)', 'a node joins (ms)'],
-      file: 'src/manual/limits.md',
+      measures: convergenceColumns,
+      file: 'README.md',
       section: 'bench',
-      line: /.*for a change.*/,
+      line: /.*25 nodes, emulated.*/,
     },
   ]
 
@@ -94,10 +101,8 @@ describe('the row of res_corosync', () => {
 })
 
 test('the README quotes the whole row of the largest emulated cluster, and its slowdown', () => {
-  const columns = ['single change', 'burst', 'after a partition', 'after a crash', 'a node joins']
-  const measures = columns.map((column) => `${column} (ms)`)
   const remark = 'The slowdown is 3 (2.5 to 4), from 3 samples.'
-  const tables = publish('fleet', ['25 nodes', '80 nodes'], measures, [70, 70], remark)
+  const tables = publish('fleet', ['25 nodes', '80 nodes'], convergenceColumns, [70, 70], remark)
 
   const quotation = quote(tables, 'README.md', 'bench')
 
