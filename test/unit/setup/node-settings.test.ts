@@ -32,6 +32,16 @@ test.for(['user =', 'user = ""'])('%s does not keep the setup from adding users'
   expect(draft.readText(config)).toContain('user = 200, PJSIP/5001')
 })
 
+test('the setup adds no second line to a setting whose value is a comma', () => {
+  const text = '[asterisk]\ndevices_local = ","\n'
+  writeFileSync(config, text)
+  const draft = new Draft()
+
+  planNodeSettings(draft, new NodeConf({ config }, {}), [['devices_local', '^Custom:']])
+
+  expect(draft.readText(config)).toBe(text)
+})
+
 describe('the setup and a block comment in lampfield.conf', () => {
   const tag = '; by "lampfield asterisk setup"'
 

@@ -25,7 +25,7 @@ export function planNodeSettings(
 ): void {
   const currentLines = readConfLines(draft, file)
   // An empty list, as a template leaves it, must not keep the setup from adding its own items.
-  const filledEntries = findManualEntries(currentLines).filter(({ value }) => /[^\s,]/.test(value))
+  const filledEntries = findManualEntries(currentLines).filter(({ value }) => value !== '')
   const manualKeys = new Set(filledEntries.map(({ key }) => key))
   const wantedLines = settings
     .filter(([key]) => !manualKeys.has(key))
