@@ -15,7 +15,7 @@ const aliasOf = (mailbox: string): string => mailbox.replace(/@[^@]*$/, '@device
  */
 export function mergeAliases<TMailbox extends Mailbox>(
   mailboxes: readonly TMailbox[],
-): (TMailbox & { readonly aliases: readonly string[] })[] {
+): (TMailbox & { readonly aliases: readonly TMailbox[] })[] {
   const ownerByAlias = new Map<string, Mailbox>()
   for (const mailbox of mailboxes) {
     const alias = aliasOf(mailbox.key)
@@ -25,20 +25,21 @@ export function mergeAliases<TMailbox extends Mailbox>(
     }
   }
 
-  const mergedAliasByOwner = new Map<string, string>()
-  for (const { key, value } of mailboxes) {
+  const mergedAliasByOwner = new Map<string, TMailbox>()
+  for (const mailbox of mailboxes) {
+    const { key, value } = mailbox
     const owner = ownerByAlias.get(key)
     const hasEqualCounts =
       owner?.value.newMessages === value.newMessages &&
       owner.value.oldMessages === value.oldMessages
-    if (hasEqualCounts) mergedAliasByOwner.set(owner.key, key)
+    if (hasEqualCounts) mergedAliasByOwner.set(owner.key, mailbox)
   }
 
   const mergedAliases = new Set(mergedAliasByOwner.values())
   return mailboxes
-    .filter(({ key }) => !mergedAliases.has(key))
-    .map((mailbox) => ({
-      ...mailbox,
-      aliases: mergedAliasByOwner.has(mailbox.key) ? [aliasOf(mailbox.key)] : [],
-    }))
+    .filter((mailbox) => !mergedAliases.has(mailbox))
+    .map((mailbox) => {
+      const alias = mergedAliasByOwner.get(mailbox.key)
+      return { ...mailbox, aliases: alias === undefined ? [] : [alias] }
+    })
 }

@@ -18,8 +18,11 @@ export function MailboxesCard({ live, search }: SearchableCardProps): JSX.Elemen
       server: live.nameOf(by),
     }),
   )
-  const matching = mailboxes.filter(({ mailbox, aliases, name, server }) =>
-    search({ names: [mailbox, ...aliases, name], server }),
+  const matching = mailboxes.filter(
+    ({ mailbox, aliases, name, server }) =>
+      search({ names: [mailbox, name], server }) ||
+      // Another server may have written the alias.
+      aliases.some(({ key, by }) => search({ names: [key, name], server: live.nameOf(by) })),
   )
   const withNewMessages = matching.filter(({ counts }) => counts.newMessages > 0)
   const withoutNewMessages = matching.filter(({ counts }) => counts.newMessages === 0)

@@ -221,3 +221,16 @@ test('a mailbox and its alias are listed and counted once while their counts are
   await page.goto(`${fresh.url}/?search=102@device`)
   await expect.poll(shownTexts).toEqual(['1, 1 with new messages', '102@default'])
 })
+
+test('a search for a server finds the mailbox whose alias that server has written', async () => {
+  await using alpha = await NodeWithApi.start('alpha')
+  await using beta = await NodeWithApi.start('beta', [alpha])
+  const counts = { newMessages: 1, oldMessages: 0 }
+  await alpha.node.set('mwi', '102@default', counts)
+  await alpha.node.set('mwi', '103@default', counts)
+  await beta.node.set('mwi', '102@device', counts)
+  await using page = await browser.newPage()
+  await page.goto(`${alpha.url}/?search=beta`)
+
+  await expect.poll(() => textsOf(page, '#mailboxes li > b')).toEqual(['102@default'])
+})

@@ -17,6 +17,8 @@ test.for<[Record<string, [number, number]>, string[]]>([
     key,
     value: { newMessages, oldMessages },
   }))
-  const rows = mergeAliases(mailboxes).map(({ key, aliases }) => [key, ...aliases].join(' '))
+  const rows = mergeAliases(mailboxes).map((row) =>
+    [row, ...row.aliases].map(({ key }) => key).join(' '),
+  )
   expect(rows).toEqual(expected)
 })
