@@ -22,6 +22,12 @@ const template = {
   },
 }
 
+/**
+ * The shortest useful lifetime of a publication. Asterisk refreshes at most every 5 seconds, so with
+ * a shorter one, the node could consider a regular refresh overdue.
+ */
+const lifetimeSeconds = 5
+
 describe.runIf(hasPrerequisites('root', 'ip', 'nft', 'mmdebstrap'))('a real Asterisk', () => {
   const lifetime = fileLifetime()
   let host: string
@@ -164,8 +170,6 @@ describe.runIf(hasPrerequisites('root', 'ip', 'nft', 'mmdebstrap'))('a real Aste
   })
 
   describe('whose publications have a short lifetime', () => {
-    const lifetimeSeconds = 2
-
     /** Keeps the link of devices busy for a number of lifetimes. */
     async function makeCalls(lifetimes: number): Promise<void> {
       for (let second = 0; second < lifetimes * lifetimeSeconds; second += 1) {
@@ -198,7 +202,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'nft', 'mmdebstrap'))('a real Aste
   })
 
   fullDescribe('that stops reporting', () => {
-    beforeAll(() => restartWithLifetime(5))
+    beforeAll(() => restartWithLifetime(lifetimeSeconds))
 
     const hasAlarm = async (): Promise<boolean> =>
       (await server.run('lampfield status || true')).includes('reports none')
