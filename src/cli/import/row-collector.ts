@@ -5,7 +5,7 @@
 import { importErrorMessage, importLimits, isInFamily } from '../../api/routes/database-bulk.ts'
 import type { DatabaseValue } from '../../api/schemas.ts'
 import { formatCount } from '../../user-io/terminal.ts'
-import { parseCallerId } from './phone-number.ts'
+import { parseCallerId } from '../../model/phone-number.ts'
 import { sanitizeForTerminal, importRefusedError, type RowProblem, type ImportRow } from './row.ts'
 
 /**

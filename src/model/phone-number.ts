@@ -1,6 +1,6 @@
 /**
- * Converts formatted phone numbers in an imported file, such as `+49 30 555-0101`, to the plain
- * form of a caller ID, so that a dialplan can look them up.
+ * Converts formatted phone numbers, such as `+49 30 555-0101`, to the plain form of a caller ID, so
+ * that a dialplan can look them up.
  */
 
 /**
