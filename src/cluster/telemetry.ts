@@ -1,7 +1,7 @@
 /**
  * A node's counters, which `Node.stats` reports, and its rate-limited diagnostic log. An expected
- * failure is logged at debug level with its cause, and a bug is logged as an error with its stack
- * trace.
+ * failure is logged at debug level with its cause, a message that cannot be decoded as a warning,
+ * and a bug as an error with its stack trace.
  */
 import { isNativeError } from 'node:util/types'
 import { messageOf } from '../model/error.ts'
@@ -12,7 +12,7 @@ import type { Log } from './log.ts'
  * Rate limits for each kind of log line. Most lines are triggered by other nodes, and no peer
  * should be able to flood the log.
  */
-const maxLinesPerMinute = { event: 1200, sync: 1200, failure: 300, drop: 30, bug: 5 }
+const maxLinesPerMinute = { event: 1200, sync: 1200, failure: 300, drop: 30, invalid: 3, bug: 5 }
 type LineKind = keyof typeof maxLinesPerMinute
 
 /**
@@ -22,7 +22,7 @@ type LineKind = keyof typeof maxLinesPerMinute
 const maxLineLength = 500
 
 const dropReasonPhrases = {
-  undecodable: 'it cannot be decoded',
+  undecodable: 'it cannot be decoded, so its sender may need an upgrade',
   signature: 'its signature is invalid',
   hash: 'its updates do not match the hash in its feed head',
   limit: 'its author has too many entries, or too many waiting messages',
@@ -66,7 +66,8 @@ export class Telemetry {
 
   onDrop(reason: DropReason, sender: string): void {
     this.counts[`dropped_${reason}`] += 1
-    this.#logRateLimited('drop', `dropped a message from ${sender}: ${dropReasonPhrases[reason]}`)
+    const kind = reason === 'undecodable' ? 'invalid' : 'drop'
+    this.#logRateLimited(kind, `dropped a message from ${sender}: ${dropReasonPhrases[reason]}`)
   }
 
   /**
@@ -112,8 +113,9 @@ export class Telemetry {
       line += ' (similar lines are suppressed for up to a minute)'
     }
 
-    if (stack === undefined) this.log.debug(line)
-    else this.log.error(line, { stack })
+    if (stack !== undefined) this.log.error(line, { stack })
+    else if (kind === 'invalid') this.log.warn(line)
+    else this.log.debug(line)
   }
 }
 

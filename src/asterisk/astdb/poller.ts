@@ -16,7 +16,7 @@ const rotatedKeysPerPoll = 20
 
 /**
  * Receives the value that a poll read for an AstDB key. The value is undefined if the dialplan did
- * not reply. For example, the dialplan installed by release 0.5 has no `read` extension.
+ * not reply. For example, an outdated dialplan has no `read` extension.
  */
 type ValueHandler = (key: string, value: string | undefined) => void
 

@@ -185,8 +185,7 @@ export function listenCandidates({
     wildcardAddresses(directoryPort),
     wildcardAddresses(0),
   ]
-  // Release 0.2 used only the port that is derived from the data directory, so existing firewall
-  // rules may allow no other.
+  // The firewall rules of an old installation may allow only the port of its data directory.
   return hasSecondPort === true
     ? [wildcardAddresses(defaultPort, directoryPort), ...candidates]
     : candidates

@@ -5,12 +5,12 @@
 import { existsSync } from 'node:fs'
 import { copyFile, link, mkdir, readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { deviceStates } from '../../model/device-state.ts'
-import type { Log } from '../log.ts'
-import { unusableStoreError } from './errors.ts'
-import { storeFormat, openLevelStorage } from './level-storage.ts'
-import { openLevel } from './level.ts'
-import type { Storage } from './storage.ts'
+import { deviceStates } from '../../../model/device-state.ts'
+import type { Log } from '../../log.ts'
+import { unusableStoreError } from '../errors.ts'
+import { storeFormat, openLevelStorage } from '../level-storage.ts'
+import { openLevel } from '../level.ts'
+import type { Storage } from '../storage.ts'
 
 /**
  * Release 0.1 counted its writes in this file. No other release creates it, so it identifies a 0.1
@@ -25,14 +25,14 @@ const checksumBytes = 4
  */
 const counterTicksPerMs = 2048
 
-export const isRelease01Store = (directory: string): boolean =>
+export const hasFirstFormat = (directory: string): boolean =>
   existsSync(join(directory, writeCounterFile))
 
 /**
  * Opens a store in the current format in a sibling directory, and copies the values of the 0.1
  * store into it. The 0.1 store is left unchanged.
  */
-export async function openMigratedRelease01Store(directory: string, log: Log): Promise<Storage> {
+export async function openFromFirstFormat(directory: string, log: Log): Promise<Storage> {
   const storage = await openLevelStorage(`${directory}-${storeFormat}`, log)
   try {
     await copyValues(directory, storage)
