@@ -22,7 +22,8 @@ async function startNode(): Promise<Node> {
     const dataDirectory = join(tmpdir(), 'lampfield-flags', String(copy))
     const node = createNode({ cluster: 'flags', channels: [flags], dataDirectory })
     try {
-      await node.start()
+      // `serve` waits for the other copies.
+      await node.start({ waitForJoin: false })
       console.log(`Saving the flags in ${dataDirectory}`)
       return node
     } catch (error) {

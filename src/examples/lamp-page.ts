@@ -48,7 +48,8 @@ node.addEventListener(
   ({ detail }) => console.log(`${detail.key}: ${detail.after ?? 'gone'}`),
   { channel: 'device_state' },
 )
-await node.start()
+// `serve` waits for the other copies.
+await node.start({ waitForJoin: false })
 await node.set('device_state', phone, 'NOT_INUSE')
 
 await serve(node, ({ method, url }, response) => {

@@ -10,7 +10,8 @@ const node = createNode({ cluster: 'rooms', channels: [free] })
 node.addEventListener('change', ({ detail }) => console.log(`Free places: ${detail.after ?? 0}`), {
   channel: free,
 })
-await node.start()
+// `serve` waits for the other copies.
+await node.start({ waitForJoin: false })
 await node.set(free, 'places', 10)
 
 await serve(node, (request, response) => {

@@ -150,7 +150,7 @@ describe('the example', () => {
 
   test('worker-load and own-reducer handle 1,000 keys', async () => {
     const node = createNode({ channels: [jobs, longestWait, services] })
-    await node.start()
+    await node.start({ waitForJoin: false })
     await Promise.all(
       names('queue', 1000).map((queue) => report(node, queue, { jobs: 1, waitMs: 1 })),
     )

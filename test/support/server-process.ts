@@ -88,5 +88,5 @@ async function runTask({ id, source, args, isCondition }: Task): Promise<void> {
 }
 process.on('message', (task: Task) => void runTask(task))
 process.once('disconnect', () => process.exit())
-await node.start()
+await node.start({ waitForJoin: false })
 process.send!({ id: 0 })

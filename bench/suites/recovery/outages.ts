@@ -38,7 +38,7 @@ const [library, peer, count] = process.argv.slice(1)
 const { createNode } = await import(library)
 const options = { peers: [peer], mdns: false, clusterKey: new Uint8Array(32).fill(1) }
 const nodes = Array.from({ length: Number(count) }, () => createNode(options))
-for (const node of nodes) await node.start()
+for (const node of nodes) await node.start({ waitForJoin: false })
 for (const node of nodes) await node.until(() => node.hasJoined())
 setTimeout(() => process.send('joined'), 1500)`
 

@@ -72,7 +72,7 @@ describe('no error escapes into the application', () => {
           await server.run(write, `Custom:${key} here`)
           await server.run(({ node }) => node.usePeers([]))
           await server.run(({ node }) => node.usePeers(['other.example']))
-          await other.run(({ node }) => node.stop().then(() => node.start()))
+          await other.run(({ node }) => node.stop().then(() => node.start({ waitForJoin: false })))
           await other.run(write, `Custom:${key} there`)
         })
         for (const nodeProcess of [server, other]) {
@@ -124,7 +124,7 @@ describe('no error escapes into the application', () => {
       for (let count = 0; count <= 8; count += 1) {
         await node.stop()
         leaveFree(count)
-        await node.start().catch(() => {})
+        await node.start({ waitForJoin: false }).catch(() => {})
         await sleep(100)
       }
       leaveFree(0)
@@ -144,7 +144,7 @@ describe('no error escapes into the application', () => {
       const { once: onceIn } = process.getBuiltinModule('events')
       await onceIn(process.getBuiltinModule('dgram').createSocket('udp4').bind(5353), 'listening')
       await onceIn(process.getBuiltinModule('net').createServer().listen(4001), 'listening')
-      await node.start()
+      await node.start({ waitForJoin: false })
     })
     expect(await server.run(hasJoined, 1)).toBe(true)
   })

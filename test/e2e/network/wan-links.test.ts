@@ -89,7 +89,10 @@ const lostLamps = async (servers: readonly NodeProcess[]): Promise<string[]> => 
 const restart = async ({ node }: ProcessContext): Promise<void> => {
   await node.stop({ returnMs: 5000 })
   await new Promise((resolve) => setTimeout(resolve, 1500))
-  await node.start({ prepare: () => node.set('device_state', node.name, 'RINGING') })
+  await node.start({
+    prepare: () => node.set('device_state', node.name, 'RINGING'),
+    waitForJoin: false,
+  })
 }
 const hasRestarted = ({ node }: ProcessContext, name: string): boolean =>
   node.get('device_state', name) === 'RINGING'

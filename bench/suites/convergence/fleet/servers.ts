@@ -101,7 +101,7 @@ export class Servers {
         listen: [`${host.address}:4001`],
       })
       this.#observe(server, node)
-      void node.start().then(() => server.onStarted(node))
+      void node.start({ waitForJoin: false }).then(() => server.onStarted(node))
     })
     return server
   }

@@ -1,0 +1,47 @@
+/** The last step of `Node.start`, which waits until the node has joined its cluster. */
+import { sleep } from '../clock.ts'
+import type { Components } from './components.ts'
+
+/**
+ * The longest time that `start` takes. A frozen server or a large transfer can delay joining for
+ * minutes, and a service manager would take a start of that length for a failure.
+ */
+export const maxStartMs = 15_000
+
+const pollIntervalMs = 25
+
+/**
+ * Whether `start` waits unless it is told otherwise. It does not wait on an injected network, where
+ * a test decides when time passes. Nor does it wait if the node can have no peers: it looks for
+ * none, and has only random ports, which no other node can know yet.
+ */
+export function waitsForJoinByDefault({ settings, dialler }: Components): boolean {
+  const { network, mdns = true, peers, listen } = settings
+  if (network !== undefined) return false
+
+  const hasKnownPort = listen.length === 0 || listen.some((address) => !address.endsWith('/tcp/0'))
+  return mdns || hasKnownPort || peers.length > 0 || dialler.seeds.hasOthers
+}
+
+/**
+ * Resolves once the node has joined, or `signal` is aborted. At the `deadline`, which is a time on
+ * the monotonic clock, it logs a warning and resolves too.
+ */
+export async function waitForJoin(
+  { settings, readiness }: Components,
+  deadline: number,
+  signal: AbortSignal,
+): Promise<void> {
+  const { clock, log } = settings
+  while (!readiness.hasJoined && !signal.aborted) {
+    const remainingMs = deadline - clock.now()
+    if (remainingMs <= 0) {
+      log.warn(
+        `this node has started, but is still waiting for ${readiness.waitingFor}, so it may lack values until isReady() is true`,
+        { isProcessWarning: true },
+      )
+      return
+    }
+    await sleep(clock, Math.min(pollIntervalMs, remainingMs), signal)
+  }
+}
