@@ -30,8 +30,3 @@ export const products: Readonly<Record<string, Product>> = {
   'y-websocket': yWebsocket,
   'automerge-repo': automerge,
 }
-
-/** Maps former product names, which `--product` still accepts, to the current names. */
-export const productAliases: ReadonlyMap<string, string> = new Map([
-  ['Lampfield as the program', 'Lampfield with history and metrics'],
-])

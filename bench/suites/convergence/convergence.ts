@@ -47,7 +47,7 @@ async function measureTraffic(bench: Bench, row: Row, nodes: number): Promise<vo
       if (reportsTime) row.add('time to converge (ms)', elapsedMs)
     })
 
-    if (!Number.isNaN(messages)) row.add('received by each node (messages)', messages)
+    row.add('received by each node (messages)', messages)
     row.add('received by each node (kB)', bytes / 1000)
   }
 }
