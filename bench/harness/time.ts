@@ -1,5 +1,6 @@
 /** The clock, timeouts and retries that the benchmarks use. */
 import { setTimeout as sleep } from 'node:timers/promises'
+import pTimeout from 'p-timeout'
 import { MeasurementError } from './suite.ts'
 
 /**
@@ -17,10 +18,7 @@ export function withTimeout<Value>(
   description: string,
   work: Promise<Value>,
 ): Promise<Value> {
-  return new Promise((resolve, reject) => {
-    const timer = setTimeout(() => reject(timeoutError(timeoutMs, description)), timeoutMs)
-    work.finally(() => clearTimeout(timer)).then(resolve, reject)
-  })
+  return pTimeout(work, { milliseconds: timeoutMs, message: timeoutError(timeoutMs, description) })
 }
 
 export async function poll(

@@ -2,6 +2,7 @@
  * Generates the benchmark figures that other documents quote. They are read from the tables in
  * measurements.md, so the documents cannot disagree with those tables.
  */
+import { markdownTable } from 'markdown-table'
 import { limitMs, partitionMs } from '../suites/asterisk/recovery.ts'
 import { readSection } from './sections.ts'
 import { formatFigure, formatCapped } from './statistics.ts'
@@ -40,7 +41,7 @@ function formatConvergence(tables: string): string {
 
   return [
     `Its first table is the time until all nodes agree. These are the medians for ${releaseOf(tables, 'real')}, with one process per node on a machine with ${cores} cores:`,
-    tableOf(['', ...columns], [...realRows, emulatedRow]),
+    markdownTable([['', ...columns], ...realRows, emulatedRow]),
     `The last row is from [another benchmark suite](bench/measurements.md#large-clusters), which runs all nodes in one process and calculates the times as if each had its own processor. To match real nodes, it slows those processors down by a factor of ${slowdownOf(tables)}. That suite uses fewer devices, its partition silently drops packets, and its times do not include starting a process.`,
   ].join('\n\n')
 }
@@ -67,13 +68,10 @@ function formatRecovery(tables: string): string {
       ]
   const rows = ['Lampfield', 'SIP publication'].map((row) => [row, ...cellsOf('recovery', row)])
 
-  const table = tableOf(
-    [
-      '',
-      ...columns.map((column) => column.replace('partition', `${partitionMs / 1000} s partition`)),
-    ],
-    [...rows, corosyncRow],
+  const titles = columns.map((column) =>
+    column.replace('partition', `${partitionMs / 1000} s partition`),
   )
+  const table = markdownTable([['', ...titles], ...rows, corosyncRow])
   const version = versionOf(tables, 'recovery', 'Asterisk')
   return `The median time for which a remote lamp stays wrong, with ${releaseOf(tables, 'recovery')} and two servers with Asterisk ${version}, in network namespaces of one machine:\n\n${table}`
 }
@@ -139,11 +137,6 @@ function emulatedRowsOf(tables: string): string[] {
   const complete = rows.filter((row) => readSummary(section, row, 'a node joins (ms)'))
   if (complete.length === 0) throw new MissingFigureError('the table of fleet has no complete row')
   return complete.toSorted((a, b) => Number.parseInt(a) - Number.parseInt(b))
-}
-
-function tableOf(head: readonly string[], body: readonly (readonly string[])[]): string {
-  const lines = [head, head.map(() => '---'), ...body]
-  return lines.map((cells) => `| ${cells.join(' | ')} |`).join('\n')
 }
 
 /** Returns a function that looks up a row's formatted median in one column of a published table. */

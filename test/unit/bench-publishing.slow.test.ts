@@ -96,7 +96,7 @@ describe('the row of res_corosync', () => {
     const rows = ['Lampfield', 'SIP publication', 'res_corosync']
     const tables = publish('recovery', rows, recoveryColumns, [70, 70])
 
-    expect(quote(tables, 'README.md', 'recovery')).toContain('| res_corosync | 70 ms |')
+    expect(quote(tables, 'README.md', 'recovery')).toMatch(/^\| res_corosync +\| 70 ms +\|/m)
   })
 })
 
@@ -106,6 +106,6 @@ test('the README quotes the whole row of the largest emulated cluster, and its s
 
   const quotation = quote(tables, 'README.md', 'bench')
 
-  expect(quotation).toContain('| 80 nodes, emulated | 70 ms | 70 ms | 70 ms | 70 ms | 70 ms |')
+  expect(quotation).toMatch(/^\| 80 nodes, emulated \|( 70 ms +\|){5}$/m)
   expect(quotation).toContain('a factor of 3 (2.5 to 4)')
 })
