@@ -6,7 +6,13 @@ import { importErrorMessage, importLimits, isInFamily } from '../../api/routes/d
 import type { DatabaseValue } from '../../api/schemas.ts'
 import { formatCount } from '../../user-io/terminal.ts'
 import { parseCallerId } from '../../model/phone-number.ts'
-import { sanitizeForTerminal, importRefusedError, type RowProblem, type ImportRow } from './row.ts'
+import {
+  formatLocation,
+  sanitizeForTerminal,
+  importRefusedError,
+  type RowProblem,
+  type ImportRow,
+} from './row.ts'
 
 /**
  * Accumulates the rows of an import file, optionally filtered by family, and stores each key once.
@@ -45,7 +51,7 @@ export class RowCollector {
       this.#acceptRow(row)
     } else if (isInFamily(normalizeName(row.key), normalizeName(family))) {
       const message = `the key ${sanitizeForTerminal(row.key)} is not in the family ${family}, because case and spaces matter: correct or remove it`
-      this.#problems.push({ line: row.line, message, severity: 'incomplete' })
+      this.#report(row, message, 'incomplete')
     }
   }
 
@@ -62,7 +68,7 @@ export class RowCollector {
       this.#acceptRow(row)
     } else if (firstRow.value !== row.value) {
       const message = `${contact.key} is also on line ${firstRow.line}, and keeps the name "${sanitizeForTerminal(firstRow.value)}"`
-      this.#problems.push({ line: row.line, message, severity: 'warning' })
+      this.#report(row, message, 'warning')
     }
   }
 
@@ -77,21 +83,17 @@ export class RowCollector {
         const message =
           'the key has no family, but other keys have a slash: ' +
           `write ${this.#family}/${sanitizeForTerminal(row.key)}, or add a column "family"`
-        this.#problems.push({ line: row.line, message, severity: 'incomplete' })
+        this.#report(row, message, 'incomplete')
       } else if (row.key === '') {
-        this.#problems.push({
-          line: row.line,
-          message: 'the key is missing',
-          severity: 'incomplete',
-        })
+        this.#report(row, 'the key is missing', 'incomplete')
       } else {
         this.#acceptRow(this.#withFamilyPrefix(row))
       }
     }
 
     return {
-      values: Array.from(this.#rowsByKey.values(), ({ line, ...value }) => value),
-      problems: this.#problems.sort((a, b) => a.line - b.line),
+      values: Array.from(this.#rowsByKey.values(), ({ line, item, ...value }) => value),
+      problems: this.#problems.sort((a, b) => a.line - b.line || (a.item ?? 0) - (b.item ?? 0)),
     }
   }
 
@@ -100,32 +102,35 @@ export class RowCollector {
   }
 
   #acceptRow(row: ImportRow): void {
-    const { line } = row
     const firstRow = this.#rowsByKey.get(row.key) ?? row
     if (firstRow === row) this.#storeRow(row)
 
     const message = importErrorMessage(row) ?? conflictErrorMessage(firstRow, row)
-    if (message !== undefined) return void this.#problems.push({ line, message })
+    if (message !== undefined) return this.#report(row, message)
 
     const warning = lookupWarningMessage(row)
-    if (warning !== undefined) this.#problems.push({ line, message: warning, severity: 'warning' })
+    if (warning !== undefined) this.#report(row, warning, 'warning')
+  }
+
+  #report(row: ImportRow, message: string, severity?: RowProblem['severity']): void {
+    this.#problems.push({ ...row, message, ...(severity !== undefined && { severity }) })
   }
 
   #storeRow(row: ImportRow): void {
-    const { line, ...value } = row
+    const { line, item, ...value } = row
     this.#rowsByKey.set(row.key, row)
     this.#requestBytes += Buffer.byteLength(`${JSON.stringify(value)},`)
 
     if (this.#rowsByKey.size > importLimits.values) {
       const limit = formatCount(importLimits.values, 'value')
       throw importRefusedError(
-        `${this.fileName}:${line}: there are more than ${limit}: split the file`,
+        `${formatLocation(this.fileName, row)}: there are more than ${limit}: split the file`,
       )
     }
     if (this.#requestBytes > importLimits.requestBytes) {
       const limit = `${importLimits.requestBytes / 1e6} MB as JSON`
       throw importRefusedError(
-        `${this.fileName}:${line}: the values take more than ${limit}: split the file`,
+        `${formatLocation(this.fileName, row)}: the values take more than ${limit}: split the file`,
       )
     }
   }
@@ -137,7 +142,9 @@ function conflictErrorMessage(firstRow: ImportRow, laterRow: ImportRow): string 
   if (firstRow.value === laterRow.value && firstRow.expiresAt === laterRow.expiresAt) {
     return undefined
   }
-  return `line ${firstRow.line} has the same key with another value: remove one of them`
+  const { line, item } = firstRow
+  const place = item === undefined ? `line ${line}` : `item ${item}`
+  return `${place} has the same key with another value: remove one of them`
 }
 
 /**

@@ -42,6 +42,23 @@ test('the setup adds no second line to a setting whose value is a comma', () => 
   expect(draft.readText(config)).toBe(text)
 })
 
+test('the setup and its undo leave bytes that are not UTF-8 as they were', () => {
+  const comments = '; B\xfcro \xc3\xa0 \xf0\x9f\x92\x80 \x80\xed\xb2\x80\xc3\n'
+  const before = `${comments}[general]\nname = Zo\xc3\xab ; Stra\xdfe\n`
+  writeFileSync(config, before, 'latin1')
+  const draft = new Draft()
+
+  planNodeSettings(draft, new NodeConf({ config }, {}), [['user', '200, PJSIP/zoë']])
+
+  expect(draft.read(config)).toContain(before)
+  expect(draft.read(config)).toContain('PJSIP/zo\xc3\xab')
+
+  writeFileSync(config, draft.read(config)!, 'latin1')
+  const undoDraft = new Draft()
+  planNodeSettingsRemoval(undoDraft, new NodeConf({ config }, {}))
+  expect(undoDraft.read(config)).toBe(before)
+})
+
 describe('the setup and a block comment in lampfield.conf', () => {
   const tag = '; by "lampfield asterisk setup"'
 

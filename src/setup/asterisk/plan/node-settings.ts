@@ -16,7 +16,7 @@ const isGenerated = (line: ConfLine): boolean => isSetupLine(line) && line.heade
 
 /**
  * Plans to write `settings` to lampfield.conf, replacing the lines that earlier runs of the setup
- * wrote. A changed file is saved as UTF-8, whatever its encoding was.
+ * wrote. A file in UTF-16 is saved as UTF-8.
  */
 export function planNodeSettings(
   draft: Draft,
