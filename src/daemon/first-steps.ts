@@ -37,9 +37,7 @@ export function suggestNextSteps(
 
   if (general.http === undefined && flags['name'] === undefined) {
     const command = formatStartCommand({ ...flags, http: suggestedHttpAddress }, env)
-    messages.push(
-      `to open the web UI at http://${suggestedHttpAddress}/, press Ctrl-C and run: ${command}`,
-    )
+    messages.push(`to open the web UI, press Ctrl-C and run: ${command}`)
   }
   return messages
 }

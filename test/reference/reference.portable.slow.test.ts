@@ -17,6 +17,7 @@ import {
   metricsPage,
   settingsPage,
 } from './pages.ts'
+import { fetchWithToken } from '../support/http-token.ts'
 
 const directory = makeTempDirectory()
 const expectPage = (name: string, text: string): Promise<void> =>
@@ -50,7 +51,13 @@ describe('the generated reference is up to date', () => {
     t.onTestFinished(async () => void (await node.stop('SIGKILL')))
     await until(() => node.log().includes('the web UI is at'))
     const [url] = /http:\/\/[\d.:]+/.exec(node.log())!
-    await expectPage('http.md', httpPage(await (await fetch(`${url}/api/v1/openapi.json`)).json()))
-    await expectPage('metrics.md', metricsPage(await (await fetch(`${url}/metrics`)).text()))
+    await expectPage(
+      'http.md',
+      httpPage(await (await fetchWithToken(`${url}/api/v1/openapi.json`)).json()),
+    )
+    await expectPage(
+      'metrics.md',
+      metricsPage(await (await fetchWithToken(`${url}/metrics`)).text()),
+    )
   })
 })

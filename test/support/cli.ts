@@ -6,6 +6,7 @@ import { PassThrough, Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import { run } from '../../src/cli/program.ts'
 import { bundle } from './bundle.ts'
+import { presetHttpToken } from './http-token.ts'
 import { until } from './wait.ts'
 
 export interface CliResult {
@@ -42,6 +43,7 @@ export interface DaemonProcess {
 /**
  * Runs `lampfield start` on loopback in a child process, and resolves once its API responds.
  * `output` redirects its standard output to a file, and `host` names a network namespace to run in.
+ * With the flag `--http`, the node accepts `httpToken`.
  */
 export async function startNode(
   dataDirectory: string,
@@ -50,6 +52,7 @@ export async function startNode(
   host?: string,
   env: NodeJS.ProcessEnv = {},
 ): Promise<DaemonProcess> {
+  if (flags.includes('--http')) presetHttpToken(dataDirectory)
   const args = [
     await bundle('src/cli/main.ts'),
     'start',

@@ -6,6 +6,7 @@ import { hasPrerequisites } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
 import { toTuple } from '../../support/tuple.ts'
 import { expectThroughout, until } from '../../support/wait.ts'
+import { curlInDialplan } from '../../support/pbx/curl.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
 import { contactOf, hangUpAll, Phone } from '../../support/pbx/phone.ts'
 import { notifyMailboxCommand, plainAsterisk } from '../../support/pbx/plain-asterisk.ts'
@@ -69,8 +70,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
     let colleague: Phone
 
     const hangUp = (): Promise<void> => hangUpAll([a, b], [caller, callee, agent, colleague])
-    const where = (phone: number): Promise<string> =>
-      a.manager.get(`CURL(http://127.0.0.1:8090/where/PJSIP/${phone})`)
+    const where = (phone: number): Promise<string> => curlInDialplan(a, `/where/PJSIP/${phone}`)
     const untilConnected = (): Promise<void> =>
       until(async () => (await where(101)) === secondServerName)
     const expectRings = async (from: Phone, number: string, phone: Phone): Promise<void> => {
@@ -107,6 +107,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       outputs = await Promise.all(
         [a, b].map((server) => server.run('lampfield asterisk setup --yes')),
       )
+      for (const server of [a, b]) await server.run(example('asterisk.md', 'install -o asterisk'))
       ;[caller, callee, agent, colleague] = await Promise.all([
         Phone.connect(a, 100),
         Phone.connect(b, 101),
@@ -230,9 +231,12 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       await a.run('kill -HUP $(cat /run/lampfield.pid)')
       await until(async () => (await where(101)) !== secondServerName)
       await expectRings(caller, '101', callee)
-      await setGlobal('LAMPFIELD_TOKEN', token)
+      await until(async () => (await a.run('lampfield status || true')).includes('CURL()'))
+
+      await a.run('cp /etc/lampfield/token /etc/lampfield/dialplan.token')
       await setGlobal('OTHER_SERVERS', 'pbx3')
       await expectRings(caller, '101', callee)
+      await until(async () => !(await a.run('lampfield status || true')).includes('CURL()'))
     })
 
     test('--undo lists a queue member that it leaves invalid', async () => {

@@ -4,6 +4,7 @@ import { hasPrerequisites } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
 import { toTuple } from '../../support/tuple.ts'
 import { until } from '../../support/wait.ts'
+import { curlInDialplan } from '../../support/pbx/curl.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
 import { contactOf, hangUpAll, Phone } from '../../support/pbx/phone.ts'
 import { plainAsterisk } from '../../support/pbx/plain-asterisk.ts'
@@ -26,9 +27,7 @@ const officeTemplate = (own: number, other: number): PbxTemplate => ({
       `[desk]\ntype = identify\nendpoint = ${desks[own]}\nmatch = 127.0.0.9\n` +
       endpoint(names[other]!, 'desks', `sip:10.77.0.${other + 1}`) +
       `[trunk]\ntype = identify\nendpoint = ${names[other]}\nmatch = 10.77.0.${other + 1}\n[global]\ntype = global\nendpoint_identifier_order = ip,username\n`,
-    'extensions.conf': example('values.md', '[desks]')
-      .replace('pbx1', names[own]!)
-      .replace('TOKEN =', `TOKEN = ${token}`),
+    'extensions.conf': example('values.md', '[desks]').replace('pbx1', names[own]!),
   },
 })
 
@@ -49,9 +48,13 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('shared values on t
       `cd /etc/lampfield; echo '${token}' >token; chmod 600 token; echo 'http_token_file = token' >>lampfield.conf`,
     )
     await Promise.all([a, b].map((server) => server.run('lampfield asterisk setup --yes')))
+    const copyToken = example('asterisk.md', 'install -o asterisk')
+    await a.run(copyToken)
+    await b.run(copyToken.replace('/var/lib/lampfield/http.token', '/etc/lampfield/token'))
   })
 
   test('hot desking: calls ring where the user has logged in, also after a restart of all nodes', async () => {
+    for (const server of [a, b]) await server.console('logger add channel verbose.log verbose(5)')
     const [first, second] = [await Phone.connect(a, 5001), await Phone.connect(b, 5002)]
     const untilDeskIs = (server: PbxServer, desk: string): Promise<void> =>
       until(async () => (await server.run('lampfield db get desk 104 || true')) === desk)
@@ -71,11 +74,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('shared values on t
     expect(await first.dial('*11104')).toBe(503)
     await a.run('systemctl start lampfield')
     await untilDeskIs(a, '5002@köln.example.com')
-    await until(
-      async () =>
-        (await a.manager.get('CURL(http://127.0.0.1:8090/db/desk/104)')) ===
-        '5002@köln.example.com',
-    )
+    await until(async () => (await curlInDialplan(a, '/db/desk/104')) === '5002@köln.example.com')
     await expectRings(first, second)
     await b.run('systemctl start lampfield')
     expect(await first.dial('*12104')).toBe(200)
@@ -84,6 +83,11 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('shared values on t
     )
     await untilDeskIs(b, '')
     expect(await second.dial('104')).toBe(480)
+
+    await b.console('dialplan reload')
+    const log = await b.run('cat /var/log/asterisk/verbose.log')
+    expect(log).toContain('Executing [s@curl:2]')
+    expect(log).not.toContain(token)
   })
 
   test('the commands in the manual work', async () => {

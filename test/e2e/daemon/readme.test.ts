@@ -87,7 +87,7 @@ ${demo}`)
 
   test('start two nodes that share a state and serve the web UI', () => {
     const output = runIsolated(`${example('README.md', 'lampfield start')}
-curl -fsS http://127.0.0.1:8090/`)
+curl -fsS -u :$(cat /tmp/a/http.token) http://127.0.0.1:8090/`)
 
     expect(output).toMatch(/^INUSE$/m)
     expect(output).toContain('<title>Lampfield')
@@ -101,8 +101,9 @@ eval "$(printed 'second node')" >/dev/null &
 until lampfield check --others 1; do sleep 0.5; done
 kill "$(curl -s --unix-socket /var/lib/lampfield/control.sock http://localhost/api/v1/node | grep -oP '"pid":\\K\\d+')"
 wait %1
-eval "$(printed 'open the web UI')" >/dev/null &
-until curl -fs http://127.0.0.1:8090/; do kill -0 $!; sleep 0.5; done`)
+script -qfec "$(printed 'open the web UI')" /tmp/test/second-log </dev/null >/dev/null &
+until url=$(grep -o 'http://lampfield:[[:graph:]]*' /tmp/test/second-log); do kill -0 $!; sleep 0.5; done
+curl -fsS "$url"`)
 
     expect(output).toMatch(/^second .* agrees$/m)
     expect(output).toContain('<title>Lampfield')
@@ -137,8 +138,8 @@ ${beta} >/dev/null 2>&1 &
 until lampfield check --others 1 --data-dir /tmp/lampfield/a >/dev/null 2>&1; do sleep 0.5; done
 ${set}
 ${untilShown('INUSE')}
-curl -fsS http://127.0.0.1:8090/ | grep -o '<title>.*</title>'
-curl -fsS http://127.0.0.1:8091/api/v1/deviceStates/Custom:mystate
+curl -fsS -u :$(cat /tmp/lampfield/a/http.token) http://127.0.0.1:8090/ | grep -o '<title>.*</title>'
+curl -fsS -u :$(cat /tmp/lampfield/b/http.token) http://127.0.0.1:8091/api/v1/deviceStates/Custom:mystate
 ${setRinging}
 until ${explain} >/tmp/test/explain && grep -q alive /tmp/test/explain; do sleep 0.2; done
 until ${check} >/tmp/test/check; do sleep 0.2; done
@@ -178,15 +179,14 @@ cat /etc/systemd/system/lampfield.service`)
 
   test('diagnose a wrong lamp and monitor a node', () => {
     const output = runIsolated(`useradd --system lampfield && mkdir -p /etc/lampfield
-${example('monitoring.md', 'urandom')}
-echo '${example('monitoring.md', 'http_token_file')}' >/etc/lampfield/lampfield.conf
+echo '${example('monitoring.md', 'page_url')}' >/etc/lampfield/lampfield.conf
 lampfield start --name paris >/dev/null &
 lampfield start --name lyon --data-dir /tmp/lyon --http none >/dev/null &
 until lampfield set PJSIP/100 RINGING --data-dir /tmp/lyon && lampfield get PJSIP/100 | grep -q RINGING; do sleep 0.2; done
 ${example('troubleshooting.md', 'lampfield explain')}
 ${example('troubleshooting.md', 'lampfield check')}
 ${example('monitoring.md', 'lampfield check')}
-lampfield get PJSIP/100 --node http://127.0.0.1:8090 --token-file /etc/lampfield/token`)
+lampfield get PJSIP/100 --node http://127.0.0.1:8090 --token-file /var/lib/lampfield/http.token`)
     expect(output).toMatch(
       /PJSIP\/100 is RINGING[^]*lyon .* RINGING[^]*all agree[^]*all agree\nRINGING\n$/,
     )
@@ -200,8 +200,7 @@ lampfield get PJSIP/100 --node http://127.0.0.1:8090 --token-file /etc/lampfield
     )
     const output = runIsolated(`useradd --system lampfield && mkdir -p /etc/lampfield
 ${example('monitoring.md', 'urandom')}
-${example('monitoring.md', 'urandom').replace('lampfield/token', 'lampfield/read-token')}
-echo '${example('monitoring.md', 'http_token_file')}' >/etc/lampfield/lampfield.conf
+echo '${example('monitoring.md', 'page_url')}' >/etc/lampfield/lampfield.conf
 echo '${example('monitoring.md', 'http_read_token_file')}' >>/etc/lampfield/lampfield.conf
 install -o nobody -m 600 /etc/lampfield/read-token /tmp/token
 (${probe}) || echo "exit code $?"

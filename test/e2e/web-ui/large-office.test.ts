@@ -35,7 +35,7 @@ afterAll(async () => {
   await pbx1[Symbol.asyncDispose]()
 })
 
-async function openPage(query = '', viewport = desktop, url = pbx1.url): Promise<Page> {
+async function openPage(query = '', viewport = desktop, url = pbx1.loginUrl): Promise<Page> {
   const page = await browser.newPage({ viewport })
   onTestFinished(() => page.close())
   await page.goto(`${url}/${query}`)
@@ -65,8 +65,7 @@ describe('the web UI of an office with 150 phones', () => {
   })
 
   fullTest('keeps search, grouping, density and filter across a reload', async () => {
-    const url = pbx1.url.replace('//', '//anyone:secret@')
-    const page = await openPage('', desktop, url)
+    const page = await openPage()
     await page.locator('#search').fill('PJSIP/10* pbx2')
     await page.getByLabel('Group by').selectOption('Server')
     await button(page, 'Dense').click()
@@ -181,7 +180,7 @@ describe('the web UI of an office with 150 phones', () => {
   fullTest('does not say that servers agree while their reducers differ', async (t) => {
     await using here = await NodeWithApi.start('here')
     await here.node.set('device_state', 'Custom:night', 'INUSE')
-    const page = await openPage('', desktop, here.url)
+    const page = await openPage('', desktop, here.loginUrl)
 
     const peers = here.node.addresses()
     await NodeProcess.start(t, { peers, latestDevices: ['Custom:day'] })
@@ -197,7 +196,7 @@ describe('the web UI of an office with 150 phones', () => {
     await here.node.set('device_state', 'Custom:night', 'INUSE')
     const peers = here.node.addresses()
     const there = await NodeProcess.start(t, { name: 'there', peers })
-    const page = await openPage('', desktop, here.url)
+    const page = await openPage('', desktop, here.loginUrl)
     await expect.poll(() => page.locator('#agreement').innerText()).toBe('2 servers agree')
 
     there.signal('SIGKILL')

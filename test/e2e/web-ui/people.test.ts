@@ -55,7 +55,7 @@ afterAll(async () => {
 
 async function openPage(query = '', options: BrowserContextOptions = {}): Promise<Page> {
   const page = await browser.newPage(options)
-  await page.goto(`${pbx1.url}/${wallQuery}${query}`)
+  await page.goto(`${pbx1.loginUrl}/${wallQuery}${query}`)
   await page.locator('[data-person="104"][data-state=ONHOLD]').waitFor()
   await page.getByText('12 new messages').waitFor()
   return page
@@ -150,7 +150,7 @@ describe('the view by person', () => {
     await using fresh = await NodeWithApi.start('fresh')
     await fresh.node.set('device_state', 'PJSIP/101', 'INUSE')
     await using page = await browser.newPage()
-    await page.goto(`${fresh.url}/${wallQuery}`)
+    await page.goto(`${fresh.loginUrl}/${wallQuery}`)
     const command = page.getByText(example('monitoring.md', 'extensions.csv'))
     await command.waitFor()
 
@@ -165,7 +165,7 @@ describe('the view by person', () => {
     await fresh.node.set('device_state', 'Custom:night', 'INUSE')
     await fresh.node.set('device_state', 'PJSIP/101', 'INUSE')
     await using page = await browser.newPage()
-    await page.goto(`${fresh.url}/${wallQuery}`)
+    await page.goto(`${fresh.loginUrl}/${wallQuery}`)
     await page.locator('[data-person="101"]').waitFor()
 
     await fresh.node.unset('device_state', 'PJSIP/101')
@@ -211,14 +211,14 @@ test('a mailbox and its alias are listed and counted once while their counts are
   await fresh.node.set('mwi', '102@default', counts)
   await fresh.node.set('mwi', '102@device', { ...counts, newMessages: 2 })
   await using page = await browser.newPage()
-  await page.goto(fresh.url)
+  await page.goto(fresh.loginUrl)
   const shownTexts = () => textsOf(page, '#mailboxes h2 small, #mailboxes li > b')
   await expect.poll(shownTexts).toEqual(['2, 2 with new messages', '102@default', '102@device'])
 
   await fresh.node.set('mwi', '102@device', counts)
   await expect.poll(shownTexts).toEqual(['1, 1 with new messages', '102@default'])
 
-  await page.goto(`${fresh.url}/?search=102@device`)
+  await page.goto(`${fresh.loginUrl}/?search=102@device`)
   await expect.poll(shownTexts).toEqual(['1, 1 with new messages', '102@default'])
 })
 
@@ -230,7 +230,7 @@ test('a search for a server finds the mailbox whose alias that server has writte
   await alpha.node.set('mwi', '103@default', counts)
   await beta.node.set('mwi', '102@device', counts)
   await using page = await browser.newPage()
-  await page.goto(`${alpha.url}/?search=beta`)
+  await page.goto(`${alpha.loginUrl}/?search=beta`)
 
   await expect.poll(() => textsOf(page, '#mailboxes li > b')).toEqual(['102@default'])
 })

@@ -9,8 +9,10 @@ import { chromium } from 'playwright-core'
 import { ApiClient } from '../../../src/api/client/client.ts'
 import { phoneNames } from '../../../src/cli/demo/office.ts'
 import type { DeviceState } from '../../../src/index.ts'
+import { loginUrlOf } from '../../../src/api/token.ts'
 import { cli, startNode, type DaemonProcess } from '../../support/cli.ts'
 import { until } from '../../support/wait.ts'
+import { httpToken } from '../../support/http-token.ts'
 
 const [path = 'src/web-ui/screenshot.png'] = process.argv.slice(2)
 /** The phones that are not idle, by extension. */
@@ -68,7 +70,7 @@ try {
   await clients[1]!.setDeviceState('Custom:door', 'RINGING')
 
   const page = await browser.newPage({ viewport: { width: 1340, height: 806 } })
-  await page.goto(/the web UI is at (http[^\s"]+)/.exec(nodes[0]!.log())![1]!)
+  await page.goto(loginUrlOf((await clients[0]!.node()).page!, httpToken))
   await page.getByLabel('Group by').selectOption('Person')
   await page.locator('#total', { hasText: '38' }).waitFor()
   await until(async () => (await page.locator('.map line').count()) === 3)

@@ -3,6 +3,7 @@ import { chromium, type Page, type Request } from 'playwright-core'
 import { expect, onTestFinished, test } from 'vitest'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
+import { fetchWithToken } from '../../support/http-token.ts'
 
 test.runIf(hasPrerequisites('chromium'))(
   'a web UI whose event stream is refused says why, backs off, and recovers',
@@ -10,7 +11,7 @@ test.runIf(hasPrerequisites('chromium'))(
     await using served = await NodeWithApi.start('pbx1')
     await served.node.set('device_state', 'PJSIP/100', 'INUSE')
     const others = await Promise.all(
-      Array.from({ length: 64 }, () => fetch(`${served.url}/api/v1/events`)),
+      Array.from({ length: 64 }, () => fetchWithToken(`${served.url}/api/v1/events`)),
     )
     const browser = await chromium.launch({ executablePath: '/usr/bin/chromium' })
     onTestFinished(() => browser.close())
@@ -21,7 +22,7 @@ test.runIf(hasPrerequisites('chromium'))(
     page.on('request', (request) => {
       if (request.resourceType() === 'eventsource') streamRequests += 1
     })
-    await page.goto(served.url)
+    await page.goto(served.loginUrl)
     await passSeconds(2)
     await page.getByRole('alert').getByText('64 event streams are open').waitFor()
 

@@ -12,6 +12,7 @@ import { fullTest } from '../../support/full-level.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { NodeProcess } from '../../support/servers.ts'
+import { httpToken } from '../../support/http-token.ts'
 
 const test = anyTest.runIf(hasPrerequisites('chromium'))
 
@@ -69,14 +70,14 @@ describe('the web UI', () => {
     await page.addInitScript(
       "Object.defineProperty(window, 'localStorage', { get() { throw new Error('denied') } })",
     )
-    await visit(page, alpha.url)
+    await visit(page, alpha.loginUrl)
     await page.locator('#connection', { hasText: 'Live' }).waitFor()
     await page.locator('#theme').click()
     await page.locator('html[data-theme=light]').waitFor()
   })
 
   test('shows and explains a state that was set in the web UI of another server', async () => {
-    const [here, there] = [await openPage(alpha.url), await openPage(beta.url)]
+    const [here, there] = [await openPage(alpha.loginUrl), await openPage(beta.loginUrl)]
     await here.getByLabel('Device', { exact: true }).fill('Custom:door')
     await here.getByLabel('State', { exact: true }).selectOption('Ringing')
     await here.getByRole('button', { name: 'Set', exact: true }).click()
@@ -102,7 +103,7 @@ describe('the web UI', () => {
   })
 
   test('shows shared values as text, never as markup', async () => {
-    const page = await openPage(beta.url)
+    const page = await openPage(beta.loginUrl)
     await page.locator(lampSelector('Custom:door')).waitFor()
     await alpha.node.set('shared_db', 'desk/104', '<b>5001</b>')
     await page.locator('#values li', { hasText: 'desk/104 <b>5001</b> alpha' }).waitFor()
@@ -124,7 +125,7 @@ describe('the web UI', () => {
       entries: explanation.entries.map((entry) => ({ ...entry, expiresAt })),
     })
     t.onTestFinished(() => void vi.restoreAllMocks())
-    const page = await openPage(beta.url, { locale: 'en-US', timezoneId: 'UTC' })
+    const page = await openPage(beta.loginUrl, { locale: 'en-US', timezoneId: 'UTC' })
     await page
       .locator('#values li', { hasText: 'visitor/1 lobby beta · expires Dec 24, 2031 18:00:00' })
       .waitFor()
@@ -141,7 +142,7 @@ describe('the web UI', () => {
       {},
       { colorScheme: 'dark', viewport: { width: 390, height: 844 } },
     ] as const) {
-      const page = await openPage(alpha.url, options)
+      const page = await openPage(alpha.loginUrl, options)
       await page.locator(lampSelector('Custom:door')).waitFor()
       expect(await page.evaluate('document.documentElement.scrollWidth - innerWidth')).toBe(0)
       await page.evaluate(axe.source)
@@ -157,7 +158,7 @@ describe('the web UI', () => {
     const context = await browser.newContext()
     const tabs: Page[] = []
     for (let number = 0; number < 10; number += 1) {
-      tabs.push(await visit(await context.newPage(), alpha.url))
+      tabs.push(await visit(await context.newPage(), alpha.loginUrl))
     }
     for (const state of ['ONHOLD', 'BUSY'] as const) {
       await beta.node.set('device_state', 'Custom:tabs', state)
@@ -180,7 +181,7 @@ describe('the web UI', () => {
         number % 100 === 0 ? 'BUSY' : 'NOT_INUSE',
       )
     }
-    const page = await openPage(alpha.url)
+    const page = await openPage(alpha.loginUrl)
     await page.locator('#total', { hasText: (deviceCount + 1).toLocaleString('en') }).waitFor()
     await page.getByRole('button', { name: /^Busy 200$/ }).click()
     await page.keyboard.press('/')
@@ -215,7 +216,7 @@ describe('the web UI', () => {
       await node.set('device_state', 'Custom:door', 'BUSY')
       node.introduce(() => ({ page: 'https://gamma.example/', asterisk: 'silent' }))
     })
-    const page = await openPage(alpha.url)
+    const page = await openPage(alpha.loginUrl)
     problems.push('Asterisk does not answer')
     await page.getByRole('alert').filter({ hasText: 'Asterisk does not answer' }).waitFor()
     await page.locator('#servers [data-status=alive]', { hasText: 'gamma' }).first().waitFor()
@@ -266,7 +267,7 @@ describe('the web UI', () => {
         entityId: '02:00:00:00:00:09',
         peers: delta.node.addresses(),
       })
-      await using page = await openPage(delta.url)
+      await using page = await openPage(delta.loginUrl)
       await page.locator('#servers [data-status=alive]', { hasText: 'retired' }).first().waitFor()
       retired.signal('SIGKILL')
       await page.locator('#servers').getByRole('button', { name: 'retired', exact: true }).click()
@@ -311,7 +312,9 @@ describe('the web UI', () => {
       incoming.pipe(outgoing)
     }).listen(0, '127.0.0.1')
     await once(proxy, 'listening')
-    const page = await openPage(`http://127.0.0.1:${(proxy.address() as AddressInfo).port}/phones/`)
+    const page = await openPage(
+      `http://anyone:${httpToken}@127.0.0.1:${(proxy.address() as AddressInfo).port}/phones/`,
+    )
     await page.getByLabel('Device', { exact: true }).fill('proxy')
     await page.locator('#search').fill('proxy')
     await page.getByRole('button', { name: 'Set', exact: true }).click()

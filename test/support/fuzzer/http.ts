@@ -1,6 +1,7 @@
 /** Calls every route in the daemon's OpenAPI description, with odd parameters, headers and bodies. */
 import { connect } from 'node:net'
 import { ignoreError, type Choices, type PortFuzzer } from './choices.ts'
+import { fetchWithToken, tokenHeader } from '../http-token.ts'
 
 export const httpPort = 8080
 
@@ -32,7 +33,7 @@ const names = [
 ]
 
 export async function fuzzHttp(choices: Choices): Promise<PortFuzzer> {
-  const response = await fetch(`http://127.0.0.1:${httpPort}/api/v1/openapi.json`)
+  const response = await fetchWithToken(`http://127.0.0.1:${httpPort}/api/v1/openapi.json`)
   const { paths } = (await response.json()) as OpenApi
   const routes = Object.entries(paths).flatMap(([path, operations]) =>
     Object.entries(operations).map(([method, { parameters = [] }]) => ({
@@ -92,6 +93,8 @@ function createRequest(choices: Choices, { method, path, parameters }: Route): s
       ? []
       : [`Content-Type: ${type}`, `Content-Length: ${choices.number(Buffer.byteLength(body))}`]),
     ...choices.some(1, () => choices.pick(optionalHeaders)),
+    // The server uses the first of two such headers.
+    `Authorization: ${tokenHeader.authorization}`,
   ]
   const sentMethod = choices.chance(0.95)
     ? method

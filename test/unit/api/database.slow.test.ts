@@ -8,14 +8,18 @@ import { join } from 'node:path'
 import { afterAll, describe, expect, test } from 'vitest'
 import { example, root } from '../../support/manual-pages.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
+import { fetchWithToken } from '../../support/http-token.ts'
 
 const served = await NodeWithApi.start('alpha')
 afterAll(() => served[Symbol.asyncDispose]())
 
 const postValue = (key: string, value: string): Promise<Response> =>
-  fetch(`${served.url}/db/${key}`, { method: 'POST', body: new URLSearchParams({ value }) })
+  fetchWithToken(`${served.url}/db/${key}`, {
+    method: 'POST',
+    body: new URLSearchParams({ value }),
+  })
 const getValue = async (key: string): Promise<string> =>
-  (await fetch(`${served.url}/db/${key}`)).text()
+  (await fetchWithToken(`${served.url}/db/${key}`)).text()
 
 describe('shared values over HTTP', () => {
   test('are written, read and deleted by a dialplan, with any characters', async () => {

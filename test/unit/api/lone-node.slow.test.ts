@@ -1,6 +1,7 @@
 /** Tests what a node without other servers tells Prometheus and a browser. */
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { NodeWithApi } from '../../support/served-node.ts'
+import { fetchWithToken } from '../../support/http-token.ts'
 
 let served: NodeWithApi
 
@@ -12,7 +13,7 @@ afterAll(() => served[Symbol.asyncDispose]())
 test('the gauges of members and conditions have no series without labels', async () => {
   await served.node.until((node) => node.conditions().length === 0)
 
-  const metrics = await (await fetch(`${served.url}/metrics`)).text()
+  const metrics = await (await fetchWithToken(`${served.url}/metrics`)).text()
 
   expect(metrics.match(/^lampfield_(member_\w+|condition) .*/gm)).toBeNull()
   expect(metrics).toMatch(/^lampfield_open_cluster 0$/m)
@@ -24,7 +25,9 @@ async function readChanges(
   lastKey: string,
   headers: Record<string, string> = {},
 ): Promise<{ keys: string[]; lastEventId: string }> {
-  const response = await fetch(`${served.url}/api/v1/events?types=change&${query}`, { headers })
+  const response = await fetchWithToken(`${served.url}/api/v1/events?types=change&${query}`, {
+    headers,
+  })
   let text = ''
   for await (const chunk of response.body!.pipeThrough(new TextDecoderStream())) {
     text += chunk

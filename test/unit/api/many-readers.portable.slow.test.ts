@@ -6,9 +6,13 @@ import { describe, expect, onTestFinished, test } from 'vitest'
 import { controlSocketPath } from '../../../src/api/client/control-socket.ts'
 import { systemClock, type Clock } from '../../../src/cluster/clock.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
+import { tokenHeader } from '../../support/http-token.ts'
 
 async function open(url: string, options: RequestOptions = {}): Promise<IncomingMessage> {
-  const [response] = await once(get(url, { agent: false, ...options }), 'response')
+  const [response] = await once(
+    get(url, { agent: false, headers: tokenHeader, ...options }),
+    'response',
+  )
   onTestFinished(() => void response.destroy())
   return response
 }

@@ -63,7 +63,7 @@ describe('the read-only token', () => {
     )
   })
 
-  test('is required even if it is the only token', async () => {
+  test('does not open HTTP to others if it is the only token file', async () => {
     await using served = await NodeWithApi.start('alone')
     await served.server.configureHttp({ host: '127.0.0.1', port: 0, readTokenFile })
 

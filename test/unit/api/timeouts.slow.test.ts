@@ -6,6 +6,7 @@ import { setTimeout } from 'node:timers/promises'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { cli } from '../../support/cli.ts'
 import { fullTest } from '../../support/full-level.ts'
+import { httpToken } from '../../support/http-token.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
 
 const connectTo = ({ url }: NodeWithApi): Socket => connect(Number(new URL(url).port), '127.0.0.1')
@@ -34,16 +35,17 @@ describe('HTTP', () => {
       pipeline(client, throttleToOneMegabit, node, () => {})
       pipeline(node, throttleToOneMegabit, client, () => {})
     })
+    const remoteFlags = served.remoteFlags.with(1, proxyAddress)
     const rows = Array.from(
       { length: 40_000 },
       (_, index) => `cidname/${100_000 + index},Jo Smith,\n`,
     )
     const csv = `key,value,expires\n${rows.join('')}`
 
-    expect(await cli(['db', 'import', '-', '--node', proxyAddress], csv)).toMatchObject({
+    expect(await cli(['db', 'import', '-', ...remoteFlags], csv)).toMatchObject({
       out: 'imported 40,000 values\n',
     })
-    expect(await cli(['db', 'export', '--node', proxyAddress])).toEqual({
+    expect(await cli(['db', 'export', ...remoteFlags])).toEqual({
       code: 0,
       out: csv,
       err: '',
@@ -51,14 +53,14 @@ describe('HTTP', () => {
   })
 
   test.concurrent.for([
-    ['stalls', 'localhost', 1, 408],
-    ['is forbidden and never ends', 'pbx1.example.com', 100_000, 403],
-  ] as const)('closes an upload that %s', async ([, host, bytes, status]) => {
+    ['stalls', httpToken, 1, 408],
+    ['is refused and never ends', 'wrong', 100_000, 401],
+  ] as const)('closes an upload that %s', async ([, token, bytes, status]) => {
     await using served = await NodeWithApi.start('pbx1')
     const socket = connectTo(served)
     const closed = once(socket, 'close')
     socket.write(
-      `POST /api/v1/db HTTP/1.1\r\nHost: ${host}\r\nContent-Type: application/json\r\nContent-Length: 9000000\r\n\r\n`,
+      `POST /api/v1/db HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer ${token}\r\nContent-Type: application/json\r\nContent-Length: 9000000\r\n\r\n`,
     )
     socket.write(' '.repeat(bytes))
 

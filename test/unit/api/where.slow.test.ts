@@ -7,13 +7,14 @@ import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { cli } from '../../support/cli.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
+import { fetchWithToken } from '../../support/http-token.ts'
 
 describe('the routes for the dialplan', () => {
   test('list only the servers where a phone rings, for a call pickup', async () => {
     await using alpha = await NodeWithApi.start('alpha')
     await using beta = await NodeWithApi.start('beta', [alpha])
     const where = async (query: string): Promise<string> =>
-      (await fetch(`${alpha.url}/where/PJSIP/101${query}`)).text()
+      (await fetchWithToken(`${alpha.url}/where/PJSIP/101${query}`)).text()
     await alpha.node.set('device_state', 'PJSIP/101', 'NOT_INUSE')
     expect(await where('?ringing=true')).toBe('none')
     await beta.node.set('device_state', 'PJSIP/101', 'RINGINUSE')
@@ -27,7 +28,7 @@ describe('the routes for the dialplan', () => {
     writeFileSync(tokenFile, token, { mode: 0o600 })
     await alpha.server.configureHttp({ host: '127.0.0.1', port: 0, tokenFile })
     const ask = async (path: string, bearerToken: string, accept = '*/*'): Promise<unknown[]> => {
-      const response = await fetch(alpha.url + path, {
+      const response = await fetchWithToken(alpha.url + path, {
         headers: { authorization: `Bearer ${bearerToken}`, accept },
       })
       return [response.status, await response.text()]

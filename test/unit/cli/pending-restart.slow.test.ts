@@ -74,7 +74,10 @@ describe.runIf(process.platform === 'linux')('a node that was started as 1.5.0',
   test('is not compared with the command when it is queried with --node', async () => {
     install('1.10.0')
     const { page } = JSON.parse(await runInstalled('status', '--json'))
-    expect(await runInstalled('status', '--node', page)).not.toContain('restart')
+    const tokenFile = join(dataDirectory, 'http.token')
+    const status = await runInstalled('status', '--node', page, '--token-file', tokenFile)
+    expect(status).toContain('1.5.0')
+    expect(status).not.toContain('restart')
   })
 
   test('is not compared with the command of another installation', async () => {

@@ -10,6 +10,7 @@ import { bundle } from '../../support/bundle.ts'
 import { cli, startNode } from '../../support/cli.ts'
 import { freePort, makeTempDirectory } from '../../support/machine.ts'
 import { read, root } from '../../support/manual-pages.ts'
+import { fetchWithToken } from '../../support/http-token.ts'
 
 const { out: unit } = await cli(['systemd'])
 const variablesIn = (file: string, pattern: RegExp): Record<string, string> =>
@@ -32,11 +33,14 @@ describe('the bundled daemon', () => {
     const others = ['/metrics', '/api/v1/openapi.json'].map((path) => ({ method: 'GET', path }))
     const query = 'deviceState=INUSE&value=1&family=a&oldMessages=0&newMessages=1&level=info'
     for (const { method, path } of [...Object.values(routes), ...others]) {
-      const response = await fetch(`http://${address}${path.replace('*', 'a/1')}?${query}`, {
-        method,
-        headers: { 'content-type': 'application/json' },
-        ...(method !== 'GET' && { body: '{"values":[]}' }),
-      })
+      const response = await fetchWithToken(
+        `http://${address}${path.replace('*', 'a/1')}?${query}`,
+        {
+          method,
+          headers: { 'content-type': 'application/json' },
+          ...(method !== 'GET' && { body: '{"values":[]}' }),
+        },
+      )
       await response.body?.cancel()
       expect(response.status, `${method} ${path}\n${daemon.log()}`).not.toBe(500)
     }
@@ -55,7 +59,7 @@ describe('the bundled daemon', () => {
     const address = `127.0.0.1:${await freePort()}`
     await startDaemon(t, {}, ['--http', address])
 
-    const metrics = await (await fetch(`http://${address}/metrics`)).text()
+    const metrics = await (await fetchWithToken(`http://${address}/metrics`)).text()
     expect(metrics).toMatch(/^nodejs_eventloop_lag_min_seconds \d\d?\.\d+$/m)
   })
 
