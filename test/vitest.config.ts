@@ -61,6 +61,7 @@ const config: ViteUserConfig = defineConfig({
     alias: { 'lampfield/testing': join(source, 'testing.ts'), lampfield: join(source, 'index.ts') },
   },
   test: {
+    globalSetup: [join(import.meta.dirname, 'support/home.ts')],
     setupFiles: [
       join(import.meta.dirname, 'support/repeat-command.ts'),
       join(import.meta.dirname, 'support/hung-processes.ts'),

@@ -19,7 +19,8 @@ function isWritable(directory: string): boolean {
  * no writable home directory. It is never in /tmp, where another user could plant code.
  */
 export function sharedCacheDirectory(repository: string): string {
-  const candidates = ['/var/cache/lampfield-test', join(homedir(), '.cache/lampfield-test')]
+  const userCache = process.env['XDG_CACHE_HOME'] ?? join(homedir(), '.cache')
+  const candidates = ['/var/cache/lampfield-test', join(userCache, 'lampfield-test')]
   return resolve(
     process.env['LAMPFIELD_TEST_CACHE'] ??
       candidates.find(isWritable) ??

@@ -8,6 +8,7 @@ import { run } from '../../src/cli/program.ts'
 import { bundle } from './bundle.ts'
 import { presetHttpToken } from './http-token.ts'
 import { until } from './wait.ts'
+import { bareEnv } from './home.ts'
 
 export interface CliResult {
   readonly code: number
@@ -66,7 +67,7 @@ export async function startNode(
   const inHost = host === undefined ? [] : ['ip', 'netns', 'exec', host]
   const [program, ...commandArgs] = [...inHost, process.execPath, ...args]
   const child = spawn(program!, commandArgs, {
-    env: { PATH: process.env['PATH'], ...env },
+    env: { ...bareEnv(), ...env },
     stdio: ['ignore', output === undefined ? 'pipe' : openSync(output, 'w'), 'pipe'],
   })
   let log = ''

@@ -7,6 +7,7 @@ import { bundle } from './bundle.ts'
 import { ownClusterName } from './cluster-name.ts'
 import type { ProcessContext, Task } from './server-process.ts'
 import { toTuple, type Tuple } from './tuple.ts'
+import { bareEnv } from './home.ts'
 
 const program = await bundle('test/support/server-process.ts')
 
@@ -31,7 +32,7 @@ export class NodeProcess {
       program,
     ]
     this.#process = spawn(command[0]!, command.slice(1), {
-      env: { PATH: process.env['PATH'] },
+      env: bareEnv(),
       stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
       serialization: 'advanced',
     })

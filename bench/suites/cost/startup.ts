@@ -24,7 +24,7 @@ import { createNode } from ${JSON.stringify(library)}
 const now = () => Number(process.hrtime.bigint()) / 1e6
 const importedAt = now()
 
-const node = createNode({ cluster: 'bench', mdns: false, listen: ['127.0.0.1:0'] })
+const node = createNode({ cluster: 'bench', clusterKey: '01'.repeat(32), mdns: false, listen: ['127.0.0.1:0'] })
 await node.start()
 const { user, system } = process.cpuUsage()
 console.log(JSON.stringify({ importedAt, startedAt: now(), processorMs: (user + system) / 1000 }))

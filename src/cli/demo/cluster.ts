@@ -9,7 +9,7 @@ import { setTimeout } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { ifUnreachable } from '../../api/client/fallbacks.ts'
 import type { DeviceState } from '../../model/device-state.ts'
-import { generateClusterKeyFile } from '../../daemon/configuration/cluster-key.ts'
+import { generateKeyFile } from '../../model/key-file.ts'
 import { colourOf, formatDuration, colourize, type Output } from '../../user-io/terminal.ts'
 import { DemoServer } from './server.ts'
 
@@ -79,7 +79,7 @@ export class DemoCluster {
       process.on(signal, () => process.exit(130))
     }
 
-    writeFileSync(join(this.#directory, 'key'), generateClusterKeyFile(), { mode: 0o600 })
+    writeFileSync(join(this.#directory, 'key'), generateKeyFile(), { mode: 0o600 })
   }
 
   /**

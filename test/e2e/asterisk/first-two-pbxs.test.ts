@@ -6,7 +6,7 @@ import { execFileSync } from 'node:child_process'
 import { expect, test } from 'vitest'
 import { ip, Lan } from '../../support/lan.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
-import { comparableLines, untilPrints, withLanServersNear } from '../../support/manual-output.ts'
+import { comparableLines, untilPrints } from '../../support/manual-output.ts'
 import { example, readTable } from '../../support/manual-pages.ts'
 import { contactOf, Phone } from '../../support/pbx/phone.ts'
 import { plainAsterisk } from '../../support/pbx/plain-asterisk.ts'
@@ -83,21 +83,16 @@ test.runIf(hasPrerequisites('root', 'ip', 'nft', 'mmdebstrap'))(
     // Step 1. packages/debian.test.ts runs this command, and compares its output. Here it is enough
     // to start the node with the package's configuration.
     expect(example('first-two-pbxs.md', 'apt install')).toBe(example('install.md', 'apt install'))
-    const install = 'cp /srv/src/packaging/lampfield.conf /etc/lampfield; systemctl start lampfield'
+    const install =
+      'rm ~/.lampfield.key; cp /srv/src/packaging/lampfield.conf /etc/lampfield; systemctl start lampfield'
     await pbx1.run(install)
-    await untilPrints(() => outputOf(pbx1, status), example('install.md', 'Cluster key: none'))
+    await untilPrints(() => outputOf(pbx1, status), example('install.md', '1 alive'))
     await pbx2.run(install)
+    await untilPrints(() => outputOf(pbx2, 'lampfield get Custom:door'), 'INVALID')
 
-    // Step 2: the nodes find each other through the firewalls.
-    const members = example('first-two-pbxs.md', 'lampfield members')
-    await untilPrints(
-      async () => withLanServersNear(await outputOf(pbx1, members)),
-      example('first-two-pbxs.md', 'PROXIMITY'),
-    )
-
-    // Steps 3 and 4: invite and join.
-    const invited = await confirm(pbx1, example('first-two-pbxs.md', 'lampfield invite'))
-    expectSameOutput(invited, example('first-two-pbxs.md', 'Generate a key?'))
+    // Steps 2 to 4: invite and join, through the firewalls.
+    const invited = await outputOf(pbx1, example('first-two-pbxs.md', 'lampfield invite'))
+    expectSameOutput(invited, example('first-two-pbxs.md', 'They connect to'))
     const invitation = invited.split('\n').at(-1)
     const join = example('first-two-pbxs.md', 'lampfield join')
     expectSameOutput(

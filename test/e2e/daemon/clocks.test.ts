@@ -7,6 +7,7 @@ import { cli } from '../../support/cli.ts'
 import { Lan } from '../../support/lan.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { until } from '../../support/wait.ts'
+import { bareEnv } from '../../support/home.ts'
 
 const directory = makeTempDirectory()
 const program = await bundle('src/cli/main.ts')
@@ -56,7 +57,7 @@ describe('lasting values of real daemons', () => {
         ]
         const child = spawn('ip', ['netns', 'exec', lan.hosts[index]!, ...start], {
           stdio: 'ignore',
-          env: { PATH: process.env['PATH'] },
+          env: bareEnv(),
         })
         t.onTestFinished(() => void child.kill('SIGKILL'))
         return child

@@ -82,10 +82,8 @@ describe('the commands of running daemons', () => {
     expect(await beta('mwi', 'set', '100', 'many', '0')).toMatchObject({ code: 2 })
   })
 
-  test('listings print JSON, and note a missing cluster key', async () => {
-    expect((await alpha('members')).out).toMatch(
-      /beta +alive .*\ncluster "lampfield" is open: everyone on the network can join/s,
-    )
+  test('listings print a table or JSON', async () => {
+    expect((await alpha('members')).out).toMatch(/beta +alive /)
     expect(JSON.parse((await alpha('members', '--json')).out)).toMatchObject([
       { name: 'alpha' },
       { name: 'beta', status: 'alive' },

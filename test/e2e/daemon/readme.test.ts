@@ -133,7 +133,7 @@ until grep 'listens on' /tmp/test/log; do kill -0 $!; sleep 0.2; done`)
     const untilShown = (state: string): string =>
       `until ${get} | grep -x ${state}; do sleep 0.2; done`
     const output = runIsolated(`${alpha} >/tmp/test/log 2>&1 &
-until grep -q 'is open' /tmp/test/log; do kill -0 $!; sleep 0.2; done
+until grep -q 'the cluster key is in' /tmp/test/log; do kill -0 $!; sleep 0.2; done
 ${beta} >/dev/null 2>&1 &
 until lampfield check --others 1 --data-dir /tmp/lampfield/a >/dev/null 2>&1; do sleep 0.5; done
 ${set}
@@ -150,7 +150,10 @@ ${alpha} >/dev/null 2>&1 &
 ${untilShown('RINGINUSE')}
 for name in log explain check; do echo ---; cat /tmp/test/$name; done`)
 
-    const [, log, explained, checked] = output.split('---\n').map(comparableLines)
+    const [, log, explained, checked] = output
+      .replace('/tmp/test/home', '/home/ann')
+      .split('---\n')
+      .map(comparableLines)
     expect(log).toEqual(
       expect.arrayContaining(comparableLines(example('tutorial.md', 'has started'))),
     )

@@ -21,6 +21,7 @@ import {
 } from '../../support/pbx/container-network.ts'
 import { plainAsterisk } from '../../support/pbx/plain-asterisk.ts'
 import type { PbxTemplate } from '../../support/pbx/server.ts'
+import { bareEnv } from '../../support/home.ts'
 
 const updateCount = Number(process.env['UPDATES'] ?? 1)
 const [composeDirectory, kubernetesDirectory] = [makeTempDirectory(), makeTempDirectory()]
@@ -36,7 +37,7 @@ async function runManualCommands(
   const lampfield = `lampfield() { '${process.execPath}' '${await bundle('src/cli/main.ts')}' "$@"; }`
   execFileSync('sh', ['-ec', `${lampfield}\n${commands}`], {
     cwd: directory,
-    env: { PATH: process.env['PATH'] },
+    env: bareEnv(),
   })
   return (name) => readFileSync(join(directory, name), 'utf8')
 }

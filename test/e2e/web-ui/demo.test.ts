@@ -7,6 +7,7 @@ import { chmodSync, readdirSync } from 'node:fs'
 import { chromium, type Page } from 'playwright-core'
 import { describe, expect, test } from 'vitest'
 import { bundle } from '../../support/bundle.ts'
+import { bareEnv } from '../../support/home.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 
 const directory = makeTempDirectory()
@@ -32,7 +33,7 @@ describe('demo --web', () => {
       chmodSync(directory, 0o777)
       const command = `exec '${process.execPath}' '${await bundle('src/cli/main.ts')}' demo --web`
       const demo = spawn('script', ['-qfec', command, '/dev/null'], {
-        env: { PATH: process.env['PATH'], TMPDIR: directory, NO_COLOR: '1' },
+        env: { ...bareEnv(), TMPDIR: directory, NO_COLOR: '1' },
         ...(process.getuid?.() === 0 && nobody),
       })
       t.onTestFinished(() => void demo.kill('SIGKILL'))

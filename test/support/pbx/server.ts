@@ -68,6 +68,9 @@ case $1 in
   show) echo LoadState=loaded; echo "MainPID=$(cat /run/lampfield.pid)" ;;
 esac 2>/dev/null`
 
+/** The default key of root on every test server, as if it had been copied between them. */
+const pbxClusterKey = '5a'.repeat(32)
+
 const manager = `[general]
 enabled = yes
 bindaddr = 127.0.0.1
@@ -235,6 +238,7 @@ export async function startPbxServers(
       await server.write('/etc/hosts', `127.0.0.1 localhost\n127.0.1.1 ${name}\n`)
       await server.write('/usr/local/bin/lampfield', `#!/bin/sh\nexec node /srv${program} "$@"\n`)
       await server.write('/usr/local/bin/systemctl', systemctl)
+      await server.run(`umask 077; echo ${pbxClusterKey} >/root/.lampfield.key`)
       for (const [file, text] of Object.entries({ 'manager.conf': manager, ...files })) {
         await server.write(`/etc/asterisk/${file}`, text)
       }

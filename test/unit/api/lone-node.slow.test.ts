@@ -16,7 +16,7 @@ test('the gauges of members and conditions have no series without labels', async
   const metrics = await (await fetchWithToken(`${served.url}/metrics`)).text()
 
   expect(metrics.match(/^lampfield_(member_\w+|condition) .*/gm)).toBeNull()
-  expect(metrics).toMatch(/^lampfield_open_cluster 0$/m)
+  expect(metrics).toMatch(/^lampfield_alarms 0$/m)
 })
 
 /** Reads the event stream up to the change of `lastKey`, and returns the changes with their IDs. */

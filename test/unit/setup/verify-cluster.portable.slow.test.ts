@@ -18,7 +18,7 @@ function clientWith(...stages: string[][]): ApiClient {
       // A poll reads the conditions before and after the check.
       readCount += 1
       if (readCount % 2 === 0 && remaining.length > 1) remaining.shift()
-      return { conditions, keyed: false }
+      return { conditions }
     },
   }
   return client as unknown as ApiClient
@@ -27,7 +27,7 @@ function clientWith(...stages: string[][]): ApiClient {
 describe('the setup of a server that finds no other', () => {
   test.for([
     ['joining', [['joining'], ['joining', 'alone'], ['alone']]],
-    ['an unrelated alarm', [['open'], ['open'], ['open', 'alone']]],
+    ['an unrelated alarm', [['not-kept'], ['not-kept'], ['not-kept', 'alone']]],
   ] as const)('waits past %s for the alarm that names the cause', async ([, stages]) => {
     const client = clientWith(...stages.map((stage) => [...stage]), ['too late'])
 
