@@ -41,6 +41,41 @@ describe('a report that Asterisk cannot send', () => {
     expect(b.asterisk.mailboxes.get('100@default')).toMatchObject({ new: 0, old: 1 })
   })
 
+  test('does not hide a later toggle of a switch, made while the node is down', async () => {
+    const [cluster, a, b] = await startSitePair({ latestDevices: ['Custom:night'] })
+    a.asterisk.set('Custom:night', 'INUSE')
+    await cluster.pass(1000)
+    a.asterisk.failsToSend = () => true
+    await cluster.pass(170_000)
+
+    a.killNode()
+    a.asterisk.failsToSend = () => false
+    a.asterisk.set('Custom:night', 'NOT_INUSE')
+    await a.startNode()
+    await cluster.pass(10_000)
+
+    expect(a.asterisk.device('Custom:night')).toBe('NOT_INUSE')
+    expect(b.asterisk.device('Custom:night')).toBe('NOT_INUSE')
+  })
+
+  test('is repaired if the node has received no report before it', async () => {
+    const [cluster, a, b] = await startSitePair({ latestDevices: ['Custom:night'] })
+    a.asterisk.set('Custom:night', 'INUSE')
+    await cluster.pass(1000)
+
+    await a.stopNode({ returns: true })
+    a.asterisk.failsToSend = () => true
+    a.asterisk.set('Custom:night', 'NOT_INUSE')
+    await a.startNode()
+    await cluster.pass(10_000)
+    a.asterisk.failsToSend = () => false
+    for (const state of ['INUSE', 'NOT_INUSE'] as const) a.asterisk.set('PJSIP/100', state)
+    await cluster.pass(20_000)
+
+    expect(a.asterisk.device('Custom:night')).toBe('NOT_INUSE')
+    expect(b.asterisk.device('Custom:night')).toBe('NOT_INUSE')
+  })
+
   test('does not undo a later change of a switch, if it was an echo', async () => {
     const [cluster, a, b] = await startSitePair({ latestDevices: ['Custom:night'] })
     b.asterisk.set('Custom:night', 'NOT_INUSE')
