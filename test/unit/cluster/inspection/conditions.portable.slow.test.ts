@@ -273,6 +273,24 @@ describe('a server and a standby pair, with their bridges', () => {
     expect(calls.join()).not.toContain('remote-asterisk')
   })
 
+  test.each([
+    ['reports nothing', 170_000, ({ asterisk }: VirtualSite) => asterisk.withdrawPublications()],
+    ['refuses its node', 10_000, ({ asterisk }: VirtualSite) => (asterisk.status = 489)],
+  ])('all report an Asterisk that %s, until it is repaired', async (_name, withinMs, damage) => {
+    const { cluster, single, active, standby } = await startSites()
+    damage(active)
+    await cluster.pass(withinMs)
+    for (const site of [single, standby]) {
+      expect(conditionsOn(site)).toEqual(['alarm remote-asterisk server2'])
+    }
+
+    active.asterisk.kill()
+    active.asterisk.status = undefined
+    await active.asterisk.start()
+    await cluster.pass(10_000)
+    expect([single, active, standby].flatMap(conditionsOn)).toEqual([])
+  })
+
   test('report a stopped Asterisk until its partner takes over', async () => {
     const { cluster, single, active, standby } = await startSites()
     active.asterisk.kill()
