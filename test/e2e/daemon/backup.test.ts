@@ -99,6 +99,12 @@ async function startCluster(pbx1: Machine, pbx2: Machine): Promise<void> {
   await Promise.all([pbx1, pbx2].map((machine) => machine.run('systemctl start lampfield')))
 }
 
+/** The manual's command for an import, with the oldest export in place of its example. */
+const importOldestExport = example('backup.md', 'db import /var').replace(
+  /\S*2031-12-24.csv/,
+  () => '"$(ls -tr /var/backups/lampfield-values-* | head -1)"',
+)
+
 describe("the manual's page on backup", () => {
   test.runIf(hasPrerequisites('root', 'ip', 'unshare', 'mount', 'tar'))(
     'restores servers from a backup that stops no node, except for states set by hand',
@@ -118,10 +124,11 @@ lampfield set Custom:door INUSE; lampfield mwi set 100 2`)
       await pbx1.untilValuesAre(saved)
 
       const pids = await runOnBoth('cat /var/pid')
+      await pbx1.run("touch -d '40 days ago' /var/backups/lampfield-values-old.csv")
       await pbx1.run(example('backup.md', 'db export'))
       await runOnBoth(example('backup.md', '-czf /var/backups/lampfield-config.tar.gz'))
       expect(await runOnBoth('cat /var/pid')).toEqual(pids)
-      expect(await pbx1.run('stat -c %a /var/backups/lampfield-config.tar.gz')).toBe('600\n')
+      expect(await pbx1.run('stat -c %a /var/backups/*')).toBe('600\n600\n')
 
       await pbx2.run(`${loseDisk}\n${restore}`)
       await pbx2.untilValuesAre(saved)
@@ -131,7 +138,9 @@ lampfield set Custom:door INUSE; lampfield mwi set 100 2`)
       await runOnBoth(loseDisk)
       await runOnBoth(restore)
       await pbx1.untilValuesAre({})
-      await pbx1.run(example('backup.md', 'db import /var').replace(' desk', ''))
+      // An export of the empty cluster must not replace the good one.
+      await pbx1.run(example('backup.md', 'db export'))
+      await pbx1.run(importOldestExport.replace(' desk', ''))
       await pbx2.untilValuesAre(saved)
       expect(await pbx2.run(listStates)).toBe('[]\n[]\n')
     },
@@ -174,7 +183,7 @@ lampfield set Custom:door INUSE; lampfield mwi set 100 2`)
       await pbx1.untilValuesAre(later)
       expect(await pbx2.run('lampfield get Custom:door')).toBe('INUSE\n')
 
-      await pbx1.run(example('backup.md', 'db import /var'))
+      await pbx1.run(importOldestExport)
       await pbx2.untilValuesAre({ ...saved, 'desk/4': 'new' })
 
       // A failed export must leave the previous export file intact. Restoring all servers brings
@@ -183,7 +192,7 @@ lampfield set Custom:door INUSE; lampfield mwi set 100 2`)
       await pbx2.untilValuesAre({})
       await runOnBoth('systemctl stop lampfield')
       await expect(pbx1.run(example('backup.md', 'db export'))).rejects.toMatchObject({ code: 1 })
-      expect(await pbx1.run('cat /var/backups/lampfield-values.csv')).toContain('desk/1')
+      expect(await pbx1.run('cat /var/backups/lampfield-values-*.csv')).toContain('desk/1')
       await runOnBoth(restore)
       await pbx1.untilValuesAre(saved)
       await pbx2.untilValuesAre(saved)
