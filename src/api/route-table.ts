@@ -326,7 +326,8 @@ const table = {
     ...bulkColumns,
     method: 'POST',
     summary:
-      'Sets many shared values on all servers, or none if any is rejected. Skips expired values and the CF family',
+      'Sets many shared values on all servers, or none if any is rejected. Skips expired values, the CF family, and the DND family unless `family` names it',
+    query: (s) => s.ImportQuery,
     body: (s) => s.valuesBody(maxImportValues),
   },
   replaceValues: {

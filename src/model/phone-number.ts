@@ -5,9 +5,9 @@
 
 /**
  * Matches a caller ID: at most 15 digits, as in E.164, after an optional international prefix (`+`,
- * `00` or `011`).
+ * `00` or `011`). Only a service code has `*` or `#`, and it does not begin with a phone number.
  */
-const callerIdPattern = /^(\+\d{1,15}|(00|011)?[\d*#]{1,15})$/
+const callerIdPattern = /^(\+\d{1,15}|(?!\d{5,}[*#])(00|011)?[\d*#]{1,15})$/
 
 /**
  * A cell is split into several phone numbers at a slash, comma or semicolon only if each part has
@@ -17,13 +17,26 @@ const callerIdPattern = /^(\+\d{1,15}|(00|011)?[\d*#]{1,15})$/
 const minCompleteNumberDigits = 8
 
 /**
+ * Matches the extension in `555-0101 x12`, `555-0101 (ext. 12)` or `555-0101 #12`, once spaces and
+ * dots are removed. The digits before it tell it from a part of a service code such as `*21#`.
+ */
+const extensionPattern =
+  /(?<=^[^*#]{0,20}\d{5}\)?)[,;(]?(?:(?:x|ext|extn|extension)[:=]?\d+|#\d*)\)?$/i
+
+const removeSeparators = (input: string): string => input.replaceAll(/[\s\p{Cf}\p{Pd}.]/gu, '')
+
+export const hasExtension = (input: string): boolean =>
+  extensionPattern.test(removeSeparators(input))
+
+/**
  * Converts a formatted phone number to a caller ID, for example `+49 (0)30 555-0101` to
- * `+49305550101`. Returns undefined unless the input is exactly one phone number.
+ * `+49305550101`. An extension is dropped, because a call from it shows the main number. Returns
+ * undefined unless the input is exactly one phone number.
  */
 export function parseCallerId(input: string): string | undefined {
   const isDecimal = /^\d+\.\d\d?$/.test(input)
-  const number = input
-    .replaceAll(/[\s\p{Cf}\p{Pd}.]/gu, '')
+  const number = removeSeparators(input)
+    .replace(extensionPattern, '')
     .replace(/^((?:\+|00)\d{1,3})\(0\)/, '$1')
     .replaceAll(/[()]/g, '')
     .replace(/^([+0]\d{1,7})\//, '$1')

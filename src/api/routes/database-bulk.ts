@@ -83,17 +83,15 @@ export class BulkWriter {
     readonly maxEntries: number,
   ) {}
 
-  /**
-   * Writes the given shared values, even if they are unchanged. Two kinds of value are skipped:
-   * those that have expired, and call forwarding numbers, which must not be set over HTTP.
-   */
+  /** Writes the given shared values, even if they are unchanged. */
   importValues(
+    family: string | undefined,
     values: readonly DatabaseValue[],
     reportProgress: ProgressReporter,
     clientSignal: AbortSignal,
   ): Promise<void> {
     return this.#runExclusively(clientSignal, async () => {
-      const { current, skipped } = selectWritableValues(values)
+      const { current, skipped } = selectWritableValues(values, family)
       this.#assertCapacity(current)
 
       await applyChangesInBatches(this.node, current, (done) =>
@@ -113,7 +111,7 @@ export class BulkWriter {
     clientSignal: AbortSignal,
   ): Promise<void> {
     return this.#runExclusively(clientSignal, async () => {
-      const { current, skipped } = selectWritableValues(values)
+      const { current, skipped } = selectWritableValues(values, family)
       const firstIndexOutsideFamily = values.findIndex(({ key }) => !isInFamily(key, family))
       if (firstIndexOutsideFamily >= 0) {
         throw invalidArgument(
@@ -207,10 +205,12 @@ export class BulkWriter {
 }
 
 /**
- * Returns the imported values that can be written, and counts those that are skipped because they
- * have expired or are call forwarding numbers. Throws if any value is invalid.
+ * Returns the imported values that can be written, and counts those that are skipped. Call
+ * forwarding numbers must not be set over HTTP. Do not disturb is skipped unless `family` names it,
+ * because a whole backup would turn it on for users who have long since turned it off. Throws if
+ * any value is invalid.
  */
-function selectWritableValues(values: readonly DatabaseValue[]) {
+function selectWritableValues(values: readonly DatabaseValue[], family: string | undefined) {
   for (const [index, value] of values.entries()) {
     const errorMessage = importErrorMessage(value)
     if (errorMessage !== undefined) {
@@ -219,10 +219,13 @@ function selectWritableValues(values: readonly DatabaseValue[]) {
   }
 
   const allowed = values.filter(({ key }) => !isCallTargetKey(key))
-  const current = allowed.filter(({ expiresAt = Infinity }) => expiresAt > Date.now())
+  const isNamed = (key: string): boolean => family !== undefined && isInFamily(key, family)
+  const wanted = allowed.filter(({ key }) => !key.startsWith('DND/') || isNamed(key))
+  const current = wanted.filter(({ expiresAt = Infinity }) => expiresAt > Date.now())
   const skipped = {
-    expired: allowed.length - current.length,
+    expired: wanted.length - current.length,
     forwardings: values.length - allowed.length,
+    ...(wanted.length < allowed.length && { doNotDisturb: allowed.length - wanted.length }),
   }
   return { current, skipped }
 }

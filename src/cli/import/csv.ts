@@ -36,8 +36,20 @@ const spreadsheetEscapes: readonly (readonly [add: RegExp, remove: RegExp])[] = 
 
 const escapeForSpreadsheet = (text: string): string =>
   spreadsheetEscapes.reduce((result, [add]) => result.replace(add, "'"), text)
-export const unescapeFromSpreadsheet = (cell: string): string =>
+const unescapeFromSpreadsheet = (cell: string): string =>
   spreadsheetEscapes.reduceRight((result, [, remove]) => result.replace(remove, ''), cell)
+
+/**
+ * Returns the text that another system meant by a cell. Databases write an empty field as `NULL` or
+ * `\N`, and some programs protect text from spreadsheets with the formula `="text"`.
+ */
+export function readForeignCell(cell: string): string {
+  if (cell === 'NULL' || cell === '\\N') return ''
+  const [, quoted] = /^="((?:[^"]|"")*)"$/.exec(cell) ?? []
+  return quoted?.replaceAll('""', '"') ?? unescapeFromSpreadsheet(cell)
+}
+
+const exportHeader = 'key,value,expires'
 
 /**
  * Formats values as a CSV file. The file starts with a byte-order mark, because Excel does not
@@ -51,7 +63,7 @@ export function formatCsv(values: readonly DatabaseValue[]): string {
       .map((text) => quoteCell(escapeForSpreadsheet(text)))
       .join(','),
   )
-  return `\ufeff${['key,value,expires', ...lines].join('\n')}\n`
+  return `\ufeff${[exportHeader, ...lines].join('\n')}\n`
 }
 
 /**
@@ -139,10 +151,12 @@ export function readCsv(
     if (line === firstLine) return
 
     const message = cellsErrorMessage(cells, fields.length, usedColumns)
+    if (message !== undefined) return onRow({ line, message })
+
     onRow(
-      message === undefined
+      lines[0] === exportHeader
         ? parseRow(line, fields, cells.map(unescapeFromSpreadsheet))
-        : { line, message },
+        : { ...parseRow(line, fields, cells.map(readForeignCell)), isForeign: true },
     )
   })
   if (syntaxProblem !== undefined) onRow(syntaxProblem)

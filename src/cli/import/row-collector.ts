@@ -5,7 +5,7 @@
 import { importErrorMessage, importLimits, isInFamily } from '../../api/routes/database-bulk.ts'
 import type { DatabaseValue } from '../../api/schemas.ts'
 import { formatCount } from '../../user-io/terminal.ts'
-import { parseCallerId } from '../../model/phone-number.ts'
+import { hasExtension, parseCallerId } from '../../model/phone-number.ts'
 import {
   formatLocation,
   sanitizeForTerminal,
@@ -28,6 +28,11 @@ export class RowCollector {
    * key in the file has a prefix.
    */
   readonly #rowsWithoutFamily: ImportRow[] = []
+  /**
+   * Rows whose key had to be derived from what the file says, such as a main number from a number
+   * with an extension. They are added last, so that a row with that very key wins.
+   */
+  readonly #derivedRows: ImportRow[] = []
   #hasKeyWithFamily = false
   #requestBytes = JSON.stringify({ values: [] }).length
 
@@ -55,21 +60,13 @@ export class RowCollector {
     }
   }
 
-  /**
-   * Adds a phone book entry. Contacts often share a number, so a second name for the same number
-   * only causes a warning, and the first name wins.
-   */
+  /** Adds a phone book entry, whose key is a formatted phone number. */
   addContact(contact: ImportRow | RowProblem): void {
     if ('message' in contact) return void this.#problems.push(contact)
 
-    const row = this.#withFamilyPrefix(contact)
-    const firstRow = this.#rowsByKey.get(row.key)
-    if (firstRow === undefined) {
-      this.#acceptRow(row)
-    } else if (firstRow.value !== row.value) {
-      const message = `${contact.key} is also on line ${firstRow.line}, and keeps the name "${sanitizeForTerminal(firstRow.value)}"`
-      this.#report(row, message, 'warning')
-    }
+    const row = this.#withFamilyPrefix({ ...contact, key: parseCallerId(contact.key)! })
+    if (hasExtension(contact.key)) this.#derivedRows.push(row)
+    else this.#acceptUnlessTaken(row)
   }
 
   /**
@@ -91,8 +88,10 @@ export class RowCollector {
       }
     }
 
+    for (const row of this.#derivedRows) this.#acceptUnlessTaken(row)
+
     return {
-      values: Array.from(this.#rowsByKey.values(), ({ line, item, ...value }) => value),
+      values: Array.from(this.#rowsByKey.values(), withoutOrigin),
       problems: this.#problems.sort((a, b) => a.line - b.line || (a.item ?? 0) - (b.item ?? 0)),
     }
   }
@@ -101,7 +100,21 @@ export class RowCollector {
     return { ...row, key: `${this.#family}/${row.key}` }
   }
 
-  #acceptRow(row: ImportRow): void {
+  /** Contacts often share a number, so a second name only causes a warning, and the first wins. */
+  #acceptUnlessTaken(row: ImportRow): void {
+    const firstRow = this.#rowsByKey.get(row.key)
+    if (firstRow === undefined) {
+      this.#acceptRow(row)
+    } else if (firstRow.value !== row.value) {
+      const message = `${sanitizeForTerminal(lastPartOf(row.key))} is also on line ${firstRow.line}, and keeps the name "${sanitizeForTerminal(firstRow.value)}"`
+      this.#report(row, message, 'warning')
+    }
+  }
+
+  #acceptRow(writtenRow: ImportRow): void {
+    const row = writtenRow.isForeign ? withPlainNumbers(writtenRow) : writtenRow
+    if (row.key !== writtenRow.key) return void this.#derivedRows.push(row)
+
     const firstRow = this.#rowsByKey.get(row.key) ?? row
     if (firstRow === row) this.#storeRow(row)
 
@@ -109,7 +122,10 @@ export class RowCollector {
     if (message !== undefined) return this.#report(row, message)
 
     const warning = lookupWarningMessage(row)
-    if (warning !== undefined) this.#report(row, warning, 'warning')
+    if (warning === undefined) return
+
+    const unreadable = { text: lastPartOf(row.key), name: row.value }
+    this.#problems.push({ ...row, message: warning, severity: 'warning', unreadable })
   }
 
   #report(row: ImportRow, message: string, severity?: RowProblem['severity']): void {
@@ -117,9 +133,8 @@ export class RowCollector {
   }
 
   #storeRow(row: ImportRow): void {
-    const { line, item, ...value } = row
     this.#rowsByKey.set(row.key, row)
-    this.#requestBytes += Buffer.byteLength(`${JSON.stringify(value)},`)
+    this.#requestBytes += Buffer.byteLength(`${JSON.stringify(withoutOrigin(row))},`)
 
     if (this.#rowsByKey.size > importLimits.values) {
       const limit = formatCount(importLimits.values, 'value')
@@ -136,6 +151,10 @@ export class RowCollector {
   }
 }
 
+const withoutOrigin = ({ line, item, isForeign, ...value }: ImportRow): DatabaseValue => value
+
+const lastPartOf = (key: string): string => key.slice(key.lastIndexOf('/') + 1)
+
 const normalizeName = (name: string): string => name.toLowerCase().replaceAll(/[\s\p{Cf}]/gu, '')
 
 function conflictErrorMessage(firstRow: ImportRow, laterRow: ImportRow): string | undefined {
@@ -147,13 +166,29 @@ function conflictErrorMessage(firstRow: ImportRow, laterRow: ImportRow): string 
   return `${place} has the same key with another value: remove one of them`
 }
 
+/** Returns the number in a key of the family `cidname`, unless it has the form of a caller ID. */
+function findFormattedCallerId(key: string): string | undefined {
+  const [, number] = /^cidname\/([\p{Cf}\s(+]*\d.*)/u.exec(key) ?? []
+  const isPlain = /^\+?\d+$/.test(number ?? '') || parseCallerId(number ?? '') === number
+  return isPlain ? undefined : number
+}
+
+/** Removes invisible characters from phone numbers, and the formatting from a caller ID. */
+function withPlainNumbers(row: ImportRow): ImportRow {
+  const withoutInvisible = (text: string): string =>
+    findInvisibleCharacter(text) === undefined ? text : text.replaceAll(/\p{Cf}/gu, '')
+  const callerId = parseCallerId(findFormattedCallerId(row.key) ?? '')
+  const key =
+    callerId === undefined ? row.key.replace(/[^/]+/g, withoutInvisible) : `cidname/${callerId}`
+  return { ...row, key, value: withoutInvisible(row.value) }
+}
+
 /**
  * Returns a warning if a phone number looks correct but would not work in a dialplan. That happens
- * if the key or value contains an invisible character, or if a caller ID key contains spaces or
- * punctuation.
+ * if the key or value contains an invisible character, or if a caller ID key is formatted.
  */
 function lookupWarningMessage({ key, value }: ImportRow): string | undefined {
-  const invisibleInKey = findInvisibleCharacter(key.slice(key.lastIndexOf('/') + 1))
+  const invisibleInKey = findInvisibleCharacter(lastPartOf(key))
   if (invisibleInKey !== undefined) {
     return `the key has the invisible character ${invisibleInKey}, so a lookup will not find it: type it again`
   }
@@ -163,10 +198,9 @@ function lookupWarningMessage({ key, value }: ImportRow): string | undefined {
     return `the number in the value has the invisible character ${invisibleInValue}: type it again`
   }
 
-  const [, formattedNumber] = /^cidname\/([\d+*#]*[^\d+*#].*)/.exec(key) ?? []
-  const callerId = formattedNumber && parseCallerId(formattedNumber)
-  if (!callerId) return undefined
-  return `a caller ID has no spaces or punctuation, so a lookup will not find this key: write ${callerId}`
+  const number = findFormattedCallerId(key)
+  if (number === undefined) return undefined
+  return `a caller ID has no spaces or punctuation, so a lookup will not find this key: write ${parseCallerId(number) ?? 'only its digits'}`
 }
 
 /**

@@ -167,6 +167,11 @@ describe('a cell of numbers', () => {
     ['\u202d(202)\u00a0555\u20110101\u202c', '2025550101'],
     ["'007", '007'],
     ['*97', '*97'],
+    ['*21*5550101#', '*21*5550101#'],
+    ['555-0101 #104', '5550101'],
+    ['555-0101 x12', '5550101'],
+    ['+1 (202) 555-0101, Ext. 2', '+12025550101'],
+    ['=""0305550101""', '0305550101'],
     ['101\n102', '101', '102'],
     ['030/5550101, 030/5550102', '0305550101', '0305550102'],
     ['030 5550101 / 030 5550102', '0305550101', '0305550102'],
@@ -176,7 +181,7 @@ describe('a cell of numbers', () => {
   })
 
   test.for([
-    '555-0101 ext. 2',
+    '555-0101*2',
     '0305550101,104',
     '030 5550101/02',
     '0305550101 0305550102',
@@ -202,6 +207,34 @@ describe('db import of a phone book', () => {
   ] as const)('finds the columns of %j', async ([content, numbers, names]) => {
     await runImport(content, ...columnArgs(numbers, names))
     expect(sharedValues()).toEqual({ 'cidname/555': 'Smith, Jo' })
+  })
+
+  test.for(['NULL', '\\N'])('takes %s for an empty cell', async (empty) => {
+    const rows = [`Bo\tNull\t1`, `${empty}\tLtd\t2`, `${empty}\t${empty}\t3`, `Cy\tKay\t${empty}`]
+    const { err } = await runImport(`${rows.join('\n')}\n`, ...columnArgs('3', '1,2'))
+    expect([err, sharedValues()]).toEqual(['', { 'cidname/1': 'Bo Null', 'cidname/2': 'Ltd' }])
+  })
+
+  test('gives a main number the name of the row without an extension', async () => {
+    await runImport('Name;Number\nJo;555-0101 x12\nShop;555-0101\n', ...headingColumnArgs)
+    expect(sharedValues()).toEqual({ 'cidname/5550101': 'Shop' })
+  })
+
+  test.for([
+    'Jo Smith;5550101.0',
+    'Jo;555-O1O1',
+    'Jo;#######',
+    'Jo Smith;Tel: 555-0101 or 555-0199',
+    'Jo,555-0101',
+    '#N/A;555-0101',
+  ])('does not delete a contact whose row has become %j', async (row) => {
+    await runImport('Name;Number\nAl;1\nJo;5550101\nDi;2\nEd;3\n', ...headingColumnArgs)
+    const nextBook = `Name;Number\nAl;1\n${row}\nEd;none\n`
+    const { code, err } = await runImport(nextBook, ...headingColumnArgs, '--replace')
+
+    expect(sharedValues()).toEqual({ 'cidname/1': 'Al', 'cidname/5550101': 'Jo' })
+    expect(err).toMatch(/:3: [^]*not deleting 1 value, such as cidname\/5550101/)
+    expect(code).toBe(0)
   })
 
   test('counts the rows without a number or a name', async () => {

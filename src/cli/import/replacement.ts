@@ -1,0 +1,45 @@
+/**
+ * Guards `lampfield db import --replace`, which deletes the keys that a file lacks, against files in
+ * which a key only seems to be missing.
+ */
+import type { DatabaseValue } from '../../api/schemas.ts'
+import type { UnreadableContact } from './row.ts'
+
+/** A family may shrink by this share, or by `ordinaryLossCount` values, without raising suspicion. */
+const ordinaryLossRatio = 0.1
+const ordinaryLossCount = 10
+
+/** Limits the work for a cell of long text. Three formatted phone numbers have fewer groups. */
+const maxDigitGroups = 20
+
+/**
+ * Whether a file ends in the middle of a line, as it nearly always does if it was cut short. Some
+ * programs write complete files in this way too. JSON needs no check, because it would not parse.
+ */
+export const endsInMidLine = (text: string): boolean => !/[\n\]}]/.test(text.at(-1) ?? '\n')
+
+export const isUnusualLoss = (oldCount: number, newCount: number): boolean =>
+  oldCount - newCount > Math.max(ordinaryLossCount, ordinaryLossRatio * oldCount)
+
+/**
+ * Returns the values among `missing` that may belong to an unreadable contact, because they have its
+ * name, or their number occurs in its text.
+ */
+export function findUnreadableValues(
+  missing: readonly DatabaseValue[],
+  contacts: readonly UnreadableContact[],
+): DatabaseValue[] {
+  const names = new Set(contacts.map(({ name }) => name).filter(Boolean))
+  const numbers = new Set(contacts.flatMap(({ text }) => listPossibleNumbers(text)))
+  const digitsOf = (key: string): string => key.slice(key.lastIndexOf('/')).replaceAll(/\D/g, '')
+
+  return missing.filter(({ key, value }) => names.has(value) || numbers.has(digitsOf(key)))
+}
+
+/** Joins each series of adjacent groups of digits: `555-0101?` yields 555, 5550101 and 0101. */
+function listPossibleNumbers(text: string): string[] {
+  const groups = text.replace('(0)', ' ').match(/\d+/g)?.slice(0, maxDigitGroups) ?? []
+  return groups.flatMap((_, start) =>
+    groups.slice(start).map((_, index) => groups.slice(start, start + index + 1).join('')),
+  )
+}
