@@ -23,7 +23,12 @@ const minCompleteNumberDigits = 8
 const extensionPattern =
   /(?<=^[^*#]{0,20}\d{5}\)?)[,;(]?(?:(?:x|ext|extn|extension)[:=]?\d+|#\d*)\)?$/i
 
-const removeSeparators = (input: string): string => input.replaceAll(/[\s\p{Cf}\p{Pd}.]/gu, '')
+/** Also turns full-width digits into ASCII, and removes the label of a link, `tel:`. */
+const removeSeparators = (input: string): string =>
+  input
+    .normalize('NFKC')
+    .replaceAll(/[\s\p{Cf}\p{Pd}.]/gu, '')
+    .replace(/^tel:/i, '')
 
 export const hasExtension = (input: string): boolean =>
   extensionPattern.test(removeSeparators(input))

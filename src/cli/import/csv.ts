@@ -147,8 +147,13 @@ export function readCsv(
   }
 
   const usedColumns = fields.flatMap((field, index) => (field === undefined ? [] : [index]))
+  let header: readonly string[] = []
+  const isHeader = (cells: readonly string[]): boolean =>
+    usedColumns.every((index) => cells[index] === header[index])
   const syntaxProblem = readRecords(lines, firstLine, delimiter, ({ line, cells }) => {
-    if (line === firstLine) return
+    if (line === firstLine) header = cells
+    // The header comes again in a file that was joined from several exports.
+    if (isHeader(cells)) return
 
     const message = cellsErrorMessage(cells, fields.length, usedColumns)
     if (message !== undefined) return onRow({ line, message })

@@ -170,6 +170,7 @@ describe('a cell of numbers', () => {
     ['*21*5550101#', '*21*5550101#'],
     ['555-0101 #104', '5550101'],
     ['555-0101 x12', '5550101'],
+    ['tel:５５５－０１０１', '5550101'],
     ['+1 (202) 555-0101, Ext. 2', '+12025550101'],
     ['=""0305550101""', '0305550101'],
     ['101\n102', '101', '102'],
@@ -235,6 +236,12 @@ describe('db import of a phone book', () => {
     expect(sharedValues()).toEqual({ 'cidname/1': 'Al', 'cidname/5550101': 'Jo' })
     expect(err).toMatch(/:3: [^]*not deleting 1 value, such as cidname\/5550101/)
     expect(code).toBe(0)
+  })
+
+  test('does not delete a contact whose number has slipped into another column', async () => {
+    await runImport('Al,1\nJo,555\n', ...columnArgs('2', '1'))
+    await runImport('Al,1\nSmith, Jo,555\n', ...columnArgs('2', '1'), '--replace')
+    expect(sharedValues()).toEqual({ 'cidname/1': 'Al', 'cidname/555': 'Jo' })
   })
 
   test('counts the rows without a number or a name', async () => {
