@@ -1,13 +1,13 @@
 /**
- * Entry point of the child process that runs one suite. It sends progress and samples to the parent
+ * Entry point of the child process that runs one experiment. It sends progress and samples to the parent
  * (`job.ts`) over IPC.
  */
 import { inspect } from 'node:util'
 import { prepareNamespaces } from './harness/namespace-host.ts'
-import { MeasurementError, usesNamespaces, type Row } from './harness/suite.ts'
+import { MeasurementError, usesNamespaces, type Row } from './harness/experiment.ts'
 import type { Job, JobEvent, JobOutcome } from './job.ts'
 import { products } from './products.ts'
-import { suites } from './suites.ts'
+import { findExperiment } from './suites.ts'
 
 function send(message: JobEvent | JobOutcome): void {
   process.send!(message)
@@ -39,10 +39,10 @@ function beginRow(row: string): Row {
 }
 
 async function run(job: Job): Promise<void> {
-  const suite = suites[job.suite]!
-  if (usesNamespaces(suite)) prepareNamespaces()
+  const experiment = findExperiment(job.experiment)
+  if (usesNamespaces(experiment)) prepareNamespaces()
 
-  await suite.run({
+  await experiment.run({
     lampfield: job.lampfield,
     isBaseline: job.isBaseline,
     products: new Map(job.products.map((name) => [name, products[name]!])),
@@ -71,7 +71,7 @@ process.once('message', (job: Job) => void run(job).catch(fail))
 process.on('disconnect', () => process.exit())
 
 // Ignore unhandled `MeasurementError`s. When a participant fails, every pending wait for it is
-// rejected, and the suite already reports the one that it was awaiting.
+// rejected, and the experiment already reports the one that it was awaiting.
 process.on('unhandledRejection', (error) => {
   if (!(error instanceof MeasurementError)) fail(error)
 })

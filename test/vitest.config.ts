@@ -11,7 +11,7 @@ const source = join(import.meta.dirname, '..', 'src')
 
 // A test file's path determines its tier. Files that match none of these patterns are in the quick
 // tier, which `npm test` runs.
-const slow = ['test/**/*.slow.test.ts']
+const slow = ['{test,bench/tests}/**/*.slow.test.ts']
 const long = ['test/**/*.long.test.ts']
 const e2e = ['test/e2e/**/*.test.ts']
 const debian = ['test/e2e/{asterisk,packages}/**/*.test.ts']
@@ -83,7 +83,7 @@ const config: ViteUserConfig = defineConfig({
         extends: true,
         test: {
           name: 'quick',
-          include: ['test/**/*.test.ts'],
+          include: ['{test,bench/tests}/**/*.test.ts'],
           exclude: [...slow, ...long, ...e2e],
           // Share modules between test files, because loading libp2p takes longer than running most
           // of these files. The slow tier does the same.

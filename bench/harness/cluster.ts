@@ -5,7 +5,7 @@ import { daemonEnvironmentOf, executableOf } from './build.ts'
 import type { Host, CommandResult } from './host.ts'
 import { NamespaceHost, serverAddress, tls } from './namespace-host.ts'
 import { sum } from './numbers.ts'
-import type { Bench } from './suite.ts'
+import type { Bench } from './experiment.ts'
 import { repeatUntil } from './time.ts'
 
 /** Time allowed for libp2p and gossipsub to finish setting up a new connection. */
@@ -13,10 +13,7 @@ export const settleMs = 1000
 
 export type Usage = CommandResult<'usage'>
 
-export interface ClusterOptions extends Pick<
-  ParticipantOptions,
-  'group' | 'mdns' | 'backupAddresses'
-> {
+export interface ClusterOptions extends Pick<ParticipantOptions, 'mdns' | 'backupAddresses'> {
   /** Name of the product to benchmark. Defaults to the Lampfield library. */
   readonly product?: string
 }

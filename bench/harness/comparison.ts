@@ -1,12 +1,17 @@
 /**
- * The workload used to compare Lampfield with other products: idle CPU, single changes and bursts.
+ * The workload used to compare Lampfield with other products: idle CPU, single changes, bursts and a
+ * silent host.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { collectSamples, timeSingleChanges, type BurstWriter } from './measures.ts'
-import type { Cluster } from './cluster.ts'
+import { collectSamples, timeFailure, timeSingleChanges, type BurstWriter } from './measures.ts'
+import { Cluster, settleMs } from './cluster.ts'
+import { NamespaceHost } from './namespace-host.ts'
+import { range } from './numbers.ts'
 import { cpuMs } from './processes.ts'
-import { formatCount, type Row } from './suite.ts'
+import { formatCount, minQuotedSamples, type Bench, type Row } from './experiment.ts'
 import { now, withTimeout } from './time.ts'
+
+export const defaultParticipants = 3
 
 /**
  * Number of changes made before measuring, so that V8 has optimised the write path as it would have
@@ -57,6 +62,26 @@ export async function measureLargeBursts(bursts: BurstWriter, row: Row): Promise
   for (const { elapsedMs, processorMs } of await sampleBursts(bursts, largeBurst)) {
     row.add('20,000 at once (changes/s)', (1000 * largeBurst.changes) / elapsedMs)
     row.add('processor time per change (µs)', (1000 * processorMs) / largeBurst.changes)
+  }
+}
+
+/** Each sample has a new cluster, so that the recovery from one failure cannot affect the next. */
+export async function measureSilentHosts(
+  bench: Bench,
+  row: Row,
+  product: string,
+  count: number,
+): Promise<void> {
+  const { faults = minQuotedSamples } = bench.sizes
+  const { presenceIntervalMs = 0 } = bench.products.get(product)!
+
+  for (const sample of range(faults)) {
+    await using cluster = new Cluster(bench, NamespaceHost.createMany(count), { product })
+    await cluster.start()
+
+    // Spread the failures over the interval. One right after a renewal takes longest to detect.
+    await sleep(settleMs + (presenceIntervalMs * sample) / faults)
+    row.add('silent host detected (ms)', await timeFailure(cluster, 'isolate'))
   }
 }
 

@@ -13,7 +13,7 @@ import { acceptsConnections } from './control-socket.ts'
 import type { NamespaceHost } from './namespace-host.ts'
 import { cpuMsOf, killGroup, memoryOf, type Memory } from './processes.ts'
 import { stallProbeSource, type ThreadCost } from './stall-probe.ts'
-import { MeasurementError, type Bench } from './suite.ts'
+import { MeasurementError, type Bench } from './experiment.ts'
 import { poll } from './time.ts'
 
 const timeoutMs = 120_000

@@ -5,7 +5,7 @@
 import type { ChildProcess, SpawnOptions } from 'node:child_process'
 import { once } from 'node:events'
 import { workerFile } from './build.ts'
-import { MeasurementError } from './suite.ts'
+import { MeasurementError } from './experiment.ts'
 import { now, withTimeout } from './time.ts'
 import type { Commands } from './worker/commands.ts'
 import type { Request, Response } from './worker/main.ts'
@@ -15,11 +15,6 @@ const nodeOptions = (process.env['BENCH_NODE'] ?? '').split(' ').filter(Boolean)
 
 /** Timeout for a worker command. It is only reached if the product has lost a change. */
 const commandTimeoutMs = 180_000
-/**
- * Timeout for the `join` command, which is longer because one worker may start several nodes of a
- * large cluster.
- */
-const joinTimeoutMs = 600_000
 
 /**
  * Options for spawning a child with an IPC channel. Advanced serialization is needed, because the
@@ -90,8 +85,7 @@ export abstract class Host {
     const responded = new Promise<Response>((resolve) => this.#pending.set(request.id, resolve))
     this.#worker!.send(request)
 
-    const timeoutMs = command === 'join' ? joinTimeoutMs : commandTimeoutMs
-    const response = await withTimeout(timeoutMs, `the command ${command}`, responded)
+    const response = await withTimeout(commandTimeoutMs, `the command ${command}`, responded)
     if ('error' in response) throw new MeasurementError(response.error)
     return response.result as CommandResult<Command>
   }

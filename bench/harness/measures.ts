@@ -3,7 +3,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cluster } from './cluster.ts'
-import { MeasurementError } from './suite.ts'
+import { MeasurementError } from './experiment.ts'
 import { now } from './time.ts'
 
 /**
@@ -20,7 +20,7 @@ export const timerCycleMs = 2000
 export function assertFitsMachine(nodes: number): void {
   if (nodes > maxProcesses) {
     throw new MeasurementError(
-      `this suite runs at most ${maxProcesses} nodes: --only cost runs more`,
+      `this suite runs at most ${maxProcesses} nodes: --only large-clusters emulates more`,
     )
   }
 }

@@ -4,7 +4,7 @@ import { startPbxServers, type PbxServer, type PbxTemplate } from '../../test/su
 import type { Cleanup } from './cleanup.ts'
 import { range } from './numbers.ts'
 import { setState, setUpLampfield } from './pbx.ts'
-import { formatCount, type Bench } from './suite.ts'
+import { formatCount, type Bench } from './experiment.ts'
 import { now, repeatUntil, withTimeout } from './time.ts'
 
 const showTimeoutMs = 180_000

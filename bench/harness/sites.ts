@@ -17,6 +17,8 @@ export type LinkOptions = WanLinkOptions
 export interface Sites extends AsyncDisposable {
   readonly office: NamespaceHost
   readonly branch: NamespaceHost
+  /** The office, the other hosts on its LAN, and then the branch. */
+  readonly hosts: readonly NamespaceHost[]
   readonly link: WanLink
   /** Starts a bulk upload, like an off-site backup, that saturates the branch's uplink. */
   startBackup(): Promise<unknown>
@@ -24,14 +26,22 @@ export interface Sites extends AsyncDisposable {
   addBackupPath(): readonly [office: string, branch: string]
 }
 
-export async function openSites(options: LinkOptions): Promise<Sites> {
+/** The branch has one of the hosts, and the head office has the others. */
+export async function openSites(options: LinkOptions, hostCount = 2): Promise<Sites> {
   const cleanup = new Cleanup()
-  const { hosts } = new Lan(cleanup, 2)
+  // The router takes the place of the branch on the LAN.
+  const { hosts } = new Lan(cleanup, hostCount)
   const link = await WanLink.open(cleanup, addRouter(hosts), options)
 
+  const offices = hosts
+    .slice(0, -1)
+    .map((host, index) => new NamespaceHost(`10.77.0.${index + 1}`, host))
+  const branch = new NamespaceHost(link.address, link.host)
+
   return {
-    office: new NamespaceHost(officeAddress, hosts[0]),
-    branch: new NamespaceHost(link.address, link.host),
+    office: offices[0]!,
+    branch,
+    hosts: [...offices, branch],
     link,
     startBackup: () => link.saturateUpload(cleanup, hosts[0]!, officeAddress),
     addBackupPath: () => link.addBackupPath(hosts[0]!),

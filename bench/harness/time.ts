@@ -1,7 +1,7 @@
 /** The clock, timeouts and retries that the benchmarks use. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import pTimeout from 'p-timeout'
-import { MeasurementError } from './suite.ts'
+import { MeasurementError } from './experiment.ts'
 
 /**
  * Returns the monotonic time in milliseconds. All processes on the machine share this clock, so

@@ -33,21 +33,11 @@ export interface ParticipantOptions {
   readonly executable: string
   /** The variables with which systemd would start that command. */
   readonly daemonEnvironment: Readonly<Record<string, string>>
-  readonly group?: NodeGroup
   /**
    * Whether Lampfield discovers its peers by mDNS instead of being given their addresses. By
    * default the library is given the addresses, and the daemon has both.
    */
   readonly mdns?: boolean
-}
-
-/**
- * Settings for running several Lampfield nodes in one process, where they act as a single
- * participant.
- */
-export interface NodeGroup {
-  readonly nodes: number
-  readonly heartbeatMs: number
 }
 
 /**
@@ -81,7 +71,7 @@ export interface Product {
   /** Whether the product can be measured with bursts of many changes at once. */
   readonly supportsBursts: boolean
   /**
-   * Whether the `versus` suite should measure how fast this product detects an unresponsive host.
+   * Whether the `alternatives` suite should measure how fast this product detects an unresponsive host.
    * Set it if that takes under a minute, but not on a variant of a product that is already
    * measured.
    */

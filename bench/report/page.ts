@@ -1,11 +1,11 @@
 /** Renders the results of a benchmark run as one self-contained HTML file without scripts. */
 import { renderPlot } from './plots.ts'
-import type { SuiteResult } from './result.ts'
+import type { ExperimentResult } from './result.ts'
 import { cellLegend, cellsOf, headerCellsOf } from './table.ts'
 
 const legend = `${cellLegend} A plot has a dot for the median, and a bar for the spread.`
 
-export function renderHtmlPage(results: readonly SuiteResult[], machine: string): string {
+export function renderHtmlPage(results: readonly ExperimentResult[], machine: string): string {
   return `<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
@@ -26,19 +26,19 @@ ${results.map(renderSection).join('\n')}
 `
 }
 
-function renderSection(result: SuiteResult): string {
+function renderSection(result: ExperimentResult): string {
   const figures = result.isEmpty
     ? []
     : [renderTable(result), `<figure>${renderPlot(result)}</figure>`]
   return [
-    element('h2', result.suite.question),
-    element('p', `Suite ${result.name}. ${result.title}.`),
+    element('h2', result.experiment.question),
+    element('p', `Suite ${result.experiment.suite}. ${result.title}.`),
     ...figures,
     ...result.footnotes.map((message) => element('p', message)),
   ].join('\n')
 }
 
-function renderTable(result: SuiteResult): string {
+function renderTable(result: ExperimentResult): string {
   const head = renderRow('th', headerCellsOf(result))
   const body = result.rows.map((row) => renderRow('td', cellsOf(result, row)))
   return ['<table>', head, ...body, '</table>'].join('\n')

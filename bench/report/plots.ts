@@ -1,11 +1,11 @@
 /**
- * Renders a suite's results as SVG with Observable Plot. Dots mark medians, and bars span the 5th
+ * Renders an experiment's results as SVG with Observable Plot. Dots mark medians, and bars span the 5th
  * to 95th percentile.
  */
 import * as Plot from '@observablehq/plot'
 import { parseHTML } from 'linkedom'
-import type { Axis, Timeline } from '../harness/suite.ts'
-import { labelOf, type SuiteResult, type RowId } from './result.ts'
+import type { Curve, Timeline } from '../harness/experiment.ts'
+import { labelOf, measuresOf, type ExperimentResult, type ResultRow, type RowId } from './result.ts'
 import { formatFigure, formatCapped, summarise, type Summary } from './statistics.ts'
 
 const width = 900
@@ -37,39 +37,41 @@ interface HorizontalAxis {
   readonly mark: Plot.Markish
 }
 
-/**
- * Returns an SVG document with one panel for each measured column, or with the suite's timeline if
- * it has one.
- */
-export function renderPlot(result: SuiteResult): string {
-  const {
-    timeline,
-    measures,
-    suite: { axis, limitMs },
-  } = result
-  if (timeline !== undefined) return renderFigure([timelinePanel(timeline)], 1)
+/** Returns an SVG document with a panel for each measured column, or with the timeline if there is one. */
+export function renderPlot({ timeline, rows, experiment }: ExperimentResult): string {
+  if (timeline !== undefined) return renderFigure([[timelinePanel(timeline)]])
 
-  const isCurve =
-    axis !== undefined && new Set(result.rows.map(({ name }) => name)).size >= minCurvePoints
-  const labelLength = Math.max(...result.rows.map((row) => labelOf(row).length))
-  const panels = measures.map((measure) => {
-    const points = pointsOf(result, measure)
-    return isCurve
-      ? curvePanel(measure, points, axis)
-      : rowsPanel(measure, points, labelLength, limitMs)
-  })
-  const curveColumns = [1, 2, 4].includes(panels.length) ? 2 : 3
-  return renderFigure(panels, isCurve ? curveColumns : 1)
+  const grid: Panel[][] = []
+  let otherRows = rows
+  for (const curve of experiment.curves ?? []) {
+    const curveRows = rows.filter(({ name }) => curve.rows?.test(name) ?? true)
+    if (new Set(curveRows.map(({ name }) => name)).size < minCurvePoints) continue
+
+    otherRows = otherRows.filter((row) => !curveRows.includes(row))
+    const panels = measuresOf(curveRows).map((measure) =>
+      curvePanel(measure, pointsOf(curveRows, measure), curve),
+    )
+    const columns = [1, 2, 4].includes(panels.length) ? 2 : 3
+    while (panels.length > 0) {
+      grid.push(panels.splice(0, columns).map((panel) => ({ ...panel, width: width / columns })))
+    }
+  }
+
+  const labelLength = Math.max(...otherRows.map((row) => labelOf(row).length))
+  for (const measure of measuresOf(otherRows)) {
+    grid.push([rowsPanel(measure, pointsOf(otherRows, measure), labelLength, experiment.limitMs)])
+  }
+  return renderFigure(grid)
 }
 
-function pointsOf({ rows }: SuiteResult, measure: string): Point[] {
+function pointsOf(rows: readonly ResultRow[], measure: string): Point[] {
   return rows.flatMap(({ samples, ...id }) => {
     const values = samples.get(measure) ?? []
     return values.length === 0 ? [] : [{ ...id, ...summarise(values) }]
   })
 }
 
-function curvePanel(measure: string, points: readonly Point[], axis: Axis): Panel {
+function curvePanel(measure: string, points: readonly Point[], axis: Curve): Panel {
   const x = ({ name }: Point): number => Number.parseFloat(name)
   const baseline = points.find((point) => point.baseline !== undefined)?.baseline
   const legend = baseline === undefined ? [] : [`● ${baseline}`]
@@ -193,22 +195,23 @@ function decadesAround(lowest: number, highest: number): number[] {
  * Arranges panels in a grid within one SVG document. Plot's own facets cannot be used, because they
  * share their scales and our panels have different units.
  */
-function renderFigure(panels: readonly Panel[], columns: number): string {
+function renderFigure(grid: readonly (readonly Panel[])[]): string {
   const { document } = parseHTML('<html></html>')
   const common = {
     document,
-    width: width / columns,
+    width,
     marginBottom: 50,
     style: { fontSize: `${fontSize}px` },
   }
   const groups: string[] = []
   let height = 0
 
-  for (let first = 0; first < panels.length; first += columns) {
-    const panelRow = panels.slice(first, first + columns)
+  for (const panelRow of grid) {
     for (const [column, panel] of panelRow.entries()) {
       const { outerHTML } = Plot.plot({ ...common, ...panel })
-      groups.push(`<g transform="translate(${column * common.width} ${height})">${outerHTML}</g>`)
+      groups.push(
+        `<g transform="translate(${column * (panel.width ?? width)} ${height})">${outerHTML}</g>`,
+      )
     }
     height += Math.max(...panelRow.map((panel) => panel.height))
   }

@@ -1,10 +1,9 @@
 /** Implements `--readme`, which writes benchmark results into the repository's Markdown files. */
 import { execFileSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
-import { publishedSuites } from '../suites.ts'
 import { renderPlot } from './plots.ts'
 import { MissingFigureError, quotations } from './quotations.ts'
-import type { SuiteResult } from './result.ts'
+import type { ExperimentResult } from './result.ts'
 import { withSection } from './sections.ts'
 import { formatFigure, oneSampleNote } from './statistics.ts'
 import { renderMarkdownTable } from './table.ts'
@@ -18,11 +17,12 @@ export interface RunConditions {
 }
 
 /**
- * Writes a suite's table into measurements.md, and updates the documents that quote figures from
+ * Writes an experiment's table into measurements.md, and updates the documents that quote figures from
  * it. Returns a warning for each document that could not be updated.
  */
-export function publish(result: SuiteResult, conditions: RunConditions): string[] {
-  if (hasPublishedPlot(result)) writeFileSync(`bench/plots/${result.name}.svg`, renderPlot(result))
+export function publish(result: ExperimentResult, conditions: RunConditions): string[] {
+  if (result.experiment.hasPublishedPlot === true)
+    writeFileSync(`bench/plots/${result.name}.svg`, renderPlot(result))
 
   const tables = withResult(readFileSync(tablesFile, 'utf8'), result, conditions)
   writeFileSync(tablesFile, tables)
@@ -43,24 +43,20 @@ export function publish(result: SuiteResult, conditions: RunConditions): string[
 
 export function withResult(
   page: string,
-  result: SuiteResult,
+  result: ExperimentResult,
   { machine, load }: RunConditions,
 ): string {
-  const { name, title, suite } = result
-  const conditions =
-    suite.network === 'simulated' ? machine : `${machine}, load ${formatFigure(load)}`
-  const plot = hasPublishedPlot(result) ? [`![Plot of the suite ${name}](plots/${name}.svg)`] : []
+  const { name, title } = result
+  const { suite, network, hasPublishedPlot = false } = result.experiment
+  const conditions = network === 'simulated' ? machine : `${machine}, load ${formatFigure(load)}`
+  const plot = hasPublishedPlot ? [`![Plot of the suite ${suite}](plots/${name}.svg)`] : []
 
   return withSection(page, name, [
     `${title}.`,
     renderMarkdownTable(result),
-    `Suite \`${name}\`: ${conditions}.`,
+    `Suite \`${suite}\`: ${conditions}.`,
     ...plot,
     ...(result.hasOneSample ? [oneSampleNote] : []),
     ...result.footnotes,
   ])
-}
-
-function hasPublishedPlot({ name }: SuiteResult): boolean {
-  return publishedSuites[name]?.hasPlot === true
 }

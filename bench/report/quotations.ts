@@ -31,16 +31,19 @@ const daemon = 'Lampfield daemon'
 
 function formatConvergence(tables: string): string {
   const columns = ['single change', 'burst', 'after a partition', 'after a crash', 'a node joins']
-  const cellsOf = (suite: string, row: string): string[] =>
-    columns.map((column) => describeTime(readFigure(tables, suite, row, `${column} (ms)`)))
+  const cellsOf = (table: string, row: string): string[] =>
+    columns.map((column) => describeTime(readFigure(tables, table, row, `${column} (ms)`)))
 
-  const realRows = ['2 nodes', '4 nodes', '8 nodes'].map((row) => [row, ...cellsOf('real', row)])
+  const realRows = ['2 nodes', '4 nodes', '8 nodes'].map((row) => [
+    row,
+    ...cellsOf('cluster-size', row),
+  ])
   const largest = emulatedRowsOf(tables).at(-1)!
-  const emulatedRow = [`${largest}, emulated`, ...cellsOf('fleet', largest)]
-  const cores = readSection(tables, 'real')?.match(/(\d+)\scores,/)?.[1]
+  const emulatedRow = [`${largest}, emulated`, ...cellsOf('large-clusters', largest)]
+  const cores = readSection(tables, 'cluster-size')?.match(/(\d+)\scores,/)?.[1]
 
   return [
-    `Its first table is the time until all nodes agree. These are the medians for ${releaseOf(tables, 'real')}, with one process per node on a machine with ${cores} cores:`,
+    `Its first table is the time until all nodes agree. These are the medians for ${releaseOf(tables, 'cluster-size')}, with one process per node on a machine with ${cores} cores:`,
     markdownTable([['', ...columns], ...realRows, emulatedRow]),
     `The last row is from [another benchmark suite](bench/measurements.md#large-clusters), which runs all nodes in one process and calculates the times as if each had its own processor. To match real nodes, it slows those processors down by a factor of ${slowdownOf(tables)}. That suite uses fewer devices, its partition silently drops packets, and its times do not include starting a process.`,
   ].join('\n\n')
@@ -48,9 +51,10 @@ function formatConvergence(tables: string): string {
 
 /** Reads the slowdown of the emulated hosts, with its range, from the text below their table. */
 function slowdownOf(tables: string): string {
-  const section = readSection(tables, 'fleet')?.replaceAll('\n', ' ')
+  const section = readSection(tables, 'large-clusters')?.replaceAll('\n', ' ')
   const slowdown = section?.match(/The slowdown is (.+?), from/)?.[1]
-  if (slowdown === undefined) throw new MissingFigureError('the table of fleet lacks its slowdown')
+  if (slowdown === undefined)
+    throw new MissingFigureError('the table of large-clusters lacks its slowdown')
   return slowdown
 }
 
@@ -60,34 +64,37 @@ function formatRecovery(tables: string): string {
     columns.map((column) => describeTime(readFigure(tables, section, row, `${column} (ms)`)))
 
   // Few builds of Asterisk have res_corosync, so its row is usually from a run on another Asterisk.
-  const corosyncRow = readSection(tables, 'recovery')?.includes('| res_corosync ')
-    ? ['res_corosync', ...cellsOf('recovery', 'res_corosync')]
+  const corosyncRow = readSection(tables, 'asterisk-recovery')?.includes('| res_corosync ')
+    ? ['res_corosync', ...cellsOf('asterisk-recovery', 'res_corosync')]
     : [
         `res_corosync (Asterisk ${versionOf(tables, 'res_corosync', 'Asterisk')})`,
         ...cellsOf('res_corosync', 'res_corosync'),
       ]
-  const rows = ['Lampfield', 'SIP publication'].map((row) => [row, ...cellsOf('recovery', row)])
+  const rows = ['Lampfield', 'SIP publication'].map((row) => [
+    row,
+    ...cellsOf('asterisk-recovery', row),
+  ])
 
   const titles = columns.map((column) =>
     column.replace('partition', `${partitionMs / 1000} s partition`),
   )
   const table = markdownTable([['', ...titles], ...rows, corosyncRow])
-  const version = versionOf(tables, 'recovery', 'Asterisk')
-  return `The median time for which a remote lamp stays wrong, with ${releaseOf(tables, 'recovery')} and two servers with Asterisk ${version}, in network namespaces of one machine:\n\n${table}`
+  const version = versionOf(tables, 'asterisk-recovery', 'Asterisk')
+  return `The median time for which a remote lamp stays wrong, with ${releaseOf(tables, 'asterisk-recovery')} and two servers with Asterisk ${version}, in network namespaces of one machine:\n\n${table}`
 }
 
-/** Reads the version of a product from the text below a suite's table. */
-function versionOf(tables: string, suite: string, product: string): string {
-  const section = readSection(tables, suite)?.replaceAll('\n', ' ')
+/** Reads the version of a product from the text below a table. */
+function versionOf(tables: string, table: string, product: string): string {
+  const section = readSection(tables, table)?.replaceAll('\n', ' ')
   const version = section?.match(`${product} (\\d[\\d.]*\\d)`)?.[1]
   if (version === undefined) {
-    throw new MissingFigureError(`the table of ${suite} lacks the version of ${product}`)
+    throw new MissingFigureError(`the table of ${table} lacks the version of ${product}`)
   }
   return version
 }
 
-function releaseOf(tables: string, suite: string): string {
-  const version = versionOf(tables, suite, 'Lampfield')
+function releaseOf(tables: string, table: string): string {
+  const version = versionOf(tables, table, 'Lampfield')
   return `Lampfield ${version.replace(/\.0$/, '')}`
 }
 
@@ -110,14 +117,14 @@ function withSampleNote(text: string, { isOneSample }: TableCell): string {
 }
 
 function formatFindings(tables: string): string {
-  const change = columnReader(tables, 'headline', 'single change (ms)', 'ms')
+  const change = columnReader(tables, 'failures', 'single change (ms)', 'ms')
   const memory = columnReader(tables, 'memory', 'resident (MB)', 'MB')
   const nodeVersion = readSection(tables, 'memory')?.match(/Node\sv(\d+)/)?.[1]
-  const dropped = columnReader(tables, 'headline', 'silent host detected (ms)', 'ms')
+  const dropped = columnReader(tables, 'failures', 'silent host detected (ms)', 'ms')
   const found = columnReader(tables, 'discovery', 'it has found all others (ms)', 'ms')
   const received = columnReader(tables, 'convergence', 'received by each node (kB)', 'kB')
-  const idle = columnReader(tables, 'versus', 'idle: processor (% of a core)', '%')
-  const rate = columnReader(tables, 'versus', '20,000 at once (changes/s)')
+  const idle = columnReader(tables, 'alternatives', 'idle: processor (% of a core)', '%')
+  const rate = columnReader(tables, 'alternatives', '20,000 at once (changes/s)')
 
   return [
     `- [Convergence](measurements.md#convergence): three daemons converge ${change(daemon)} after a change, and corosync after ${change('corosync')}.`,
@@ -130,32 +137,33 @@ function formatFindings(tables: string): string {
   ].join('\n')
 }
 
-/** Returns the rows of `fleet` whose emulation has got as far as its last column. */
+/** Returns the rows of `large-clusters` whose emulation has got as far as its last column. */
 function emulatedRowsOf(tables: string): string[] {
-  const section = readSection(tables, 'fleet') ?? ''
+  const section = readSection(tables, 'large-clusters') ?? ''
   const rows = section.match(/(?<=^\| )\d+ nodes(?= +\|)/gm) ?? []
   const complete = rows.filter((row) => readSummary(section, row, 'a node joins (ms)'))
-  if (complete.length === 0) throw new MissingFigureError('the table of fleet has no complete row')
+  if (complete.length === 0)
+    throw new MissingFigureError('the table of large-clusters has no complete row')
   return complete.toSorted((a, b) => Number.parseInt(a) - Number.parseInt(b))
 }
 
 /** Returns a function that looks up a row's formatted median in one column of a published table. */
 function columnReader(
   tables: string,
-  suite: string,
+  table: string,
   measure: string,
   unit = '',
 ): (row: string) => string {
   return (row) => {
-    const cell = readFigure(tables, suite, row, measure)
+    const cell = readFigure(tables, table, row, measure)
     return withSampleNote(`${formatFigure(cell.median)} ${unit}`.trimEnd(), cell)
   }
 }
 
-function readFigure(tables: string, suite: string, row: string, measure: string): TableCell {
-  const figure = readSummary(readSection(tables, suite) ?? '', row, measure)
+function readFigure(tables: string, table: string, row: string, measure: string): TableCell {
+  const figure = readSummary(readSection(tables, table) ?? '', row, measure)
   if (figure === undefined) {
-    throw new MissingFigureError(`the table of ${suite} lacks "${measure}" for "${row}"`)
+    throw new MissingFigureError(`the table of ${table} lacks "${measure}" for "${row}"`)
   }
   return figure
 }

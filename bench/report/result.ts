@@ -1,7 +1,8 @@
 /**
- * Collects the samples and footnotes of a suite, from which its table, plot and JSON are produced.
+ * Collects the samples and footnotes of an experiment, from which its table, plot and JSON are produced.
  */
-import type { NetworkKind, Sizes, Suite, Timeline } from '../harness/suite.ts'
+import type { NetworkKind, Sizes, Timeline } from '../harness/experiment.ts'
+import type { RegisteredExperiment } from '../suites.ts'
 import { summarise } from './statistics.ts'
 
 const networkTitles: Readonly<Record<NetworkKind, string>> = {
@@ -29,11 +30,16 @@ export function labelOf({ name, baseline }: RowId): string {
   return baseline === undefined ? name : `${name} (${baseline})`
 }
 
-/** The results of one suite, accumulated over all repetitions and builds. */
-export class SuiteResult {
+export function measuresOf(rows: readonly ResultRow[]): string[] {
+  return [...new Set(rows.flatMap(({ samples }) => [...samples.keys()]))]
+}
+
+/** The results of one experiment, accumulated over all repetitions and builds. */
+export class ExperimentResult {
+  readonly name: string
   readonly title: string
   /**
-   * The measurements that were skipped or failed (a suite, row or product), each mapped to the
+   * The measurements that were skipped or failed (an experiment, row or product), each mapped to the
    * reason.
    */
   readonly leftOut = new Map<string, string>()
@@ -44,12 +50,12 @@ export class SuiteResult {
   readonly #rows = new Map<string, ResultRow>()
 
   constructor(
-    readonly name: string,
-    readonly suite: Omit<Suite, 'run'>,
+    readonly experiment: Omit<RegisteredExperiment, 'run'>,
     sizes: Sizes,
   ) {
-    const title = typeof suite.title === 'string' ? suite.title : suite.title(sizes)
-    this.title = `${networkTitles[suite.network]}. ${title}`
+    const { name, title, network } = experiment
+    this.name = name
+    this.title = `${networkTitles[network]}. ${typeof title === 'string' ? title : title(sizes)}`
   }
 
   get rows(): ResultRow[] {
@@ -57,7 +63,7 @@ export class SuiteResult {
   }
 
   get measures(): string[] {
-    return [...new Set(this.rows.flatMap(({ samples }) => [...samples.keys()]))]
+    return measuresOf(this.rows)
   }
 
   get isEmpty(): boolean {
@@ -70,14 +76,14 @@ export class SuiteResult {
   }
 
   /**
-   * The notes to print below the table: ratios, the suite's remarks, and an explanation for each
+   * The notes to print below the table: ratios, the experiment's remarks, and an explanation for each
    * skipped measurement.
    */
   get footnotes(): string[] {
     const omissions = [...this.leftOut].map(
       ([what, reason]) => `Left out: ${what}, because ${reason}.`,
     )
-    const ratios = this.suite.printsRatios === true ? this.#formatRatios() : []
+    const ratios = this.experiment.printsRatios === true ? this.#formatRatios() : []
     return [...ratios, ...this.remarks, ...omissions]
   }
 
@@ -87,8 +93,8 @@ export class SuiteResult {
       if (baseline === undefined) continue
 
       for (const [measure, baselineSamples] of samples) {
-        const ownSamples = this.find({ name })?.samples.get(measure)
-        if (ownSamples === undefined) continue
+        const ownSamples = this.find({ name })?.samples.get(measure) ?? []
+        if (ownSamples.length === 0 || baselineSamples.length === 0) continue
 
         const ratio = summarise(ownSamples).median / summarise(baselineSamples).median
         lines.push(`Ratio to ${baseline} for ${name}, ${measure}: ${ratio.toFixed(2)}`)
@@ -114,10 +120,11 @@ export class SuiteResult {
 
     return {
       name: this.name,
+      suite: this.experiment.suite,
       title: this.title,
-      network: this.suite.network,
+      network: this.experiment.network,
       figures: Object.fromEntries(this.measures.map((measure) => [measure, columnOf(measure)])),
-      limitMs: this.suite.limitMs,
+      limitMs: this.experiment.limitMs,
       remarks: [...this.remarks],
       leftOut: Object.fromEntries(this.leftOut),
     }

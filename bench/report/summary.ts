@@ -1,13 +1,13 @@
-/** Sums up a run in a few lines, from the table of the suite `real`. */
+/** Sums up a run in a few lines, from the table of the suite `cluster-size`. */
 import { describeTime } from './quotations.ts'
-import type { ResultRow, SuiteResult } from './result.ts'
+import type { ResultRow, ExperimentResult } from './result.ts'
 import { summarise } from './statistics.ts'
 
 const columns = ['single change (ms)', 'after a partition (ms)', 'after a crash (ms)']
 
 /** Describes the smallest and the largest cluster that were measured completely, if there is one. */
-export function formatSummary(results: readonly SuiteResult[]): string[] {
-  const rows = (results.find(({ name }) => name === 'real')?.rows ?? [])
+export function formatSummary(results: readonly ExperimentResult[]): string[] {
+  const rows = (results.find(({ name }) => name === 'cluster-size')?.rows ?? [])
     .filter(({ baseline }) => baseline === undefined)
     .filter(({ samples }) => columns.every((column) => samples.has(column)))
     .toSorted((a, b) => Number.parseInt(a.name) - Number.parseInt(b.name))

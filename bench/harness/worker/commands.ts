@@ -3,13 +3,10 @@
  * for every product. A timed write returns the time at which it started, and a wait returns the
  * time at which its condition was met.
  */
-import type { Profiler } from 'node:inspector'
-import { Session } from 'node:inspector/promises'
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
 import { products } from '../../products.ts'
 import { untilConnected } from '../../products/lampfield.ts'
 import type { ParticipantOptions, Publish } from '../../products/product.ts'
-import { range } from '../numbers.ts'
 import { now } from '../time.ts'
 import { Firewall } from './firewall.ts'
 import { Observer, prefixes } from './observer.ts'
@@ -22,7 +19,6 @@ const stateOf = (round: number): string => states[round % states.length]!
 
 const observer = new Observer()
 const firewall = new Firewall()
-const profiler = new Session()
 let publish: Publish
 
 /** A range of `keys` consecutively numbered keys, starting at number `first`. */
@@ -65,16 +61,9 @@ export const commands = {
     }
   },
 
-  /**
-   * Makes `changes` writes that cycle through a range of keys, by default one write per key.
-   * Readers wait for the keys with `untilBurst`.
-   */
-  writeBurst({ first, keys }: KeyRange, changes = keys): Promise<number> {
-    return inBatches(changes, (change) => {
-      const key = change % keys
-      const pass = Math.floor(change / keys)
-      publish(`${prefixes.burst}${first + key}`, stateOf(pass + key))
-    })
+  /** Writes a range of keys. Readers wait for them with `untilBurst`. */
+  writeBurst({ first, keys }: KeyRange): Promise<number> {
+    return inBatches(keys, (key) => publish(`${prefixes.burst}${first + key}`, stateOf(key)))
   },
 
   /**
@@ -83,20 +72,6 @@ export const commands = {
    */
   writeRound(round: number, { first, keys }: KeyRange): Promise<number> {
     return inBatches(keys, (key) => publish(`${prefixes.round}${first + key}`, stateOf(round)))
-  },
-
-  /**
-   * Creates short-lived keys: sets each batch, waits for it to be sent, and deletes it. Only
-   * Lampfield supports this command.
-   */
-  async writeTransient({ first, keys }: KeyRange): Promise<void> {
-    const keysPerBatch = 200
-    for (let next = first; next < first + keys; next += keysPerBatch) {
-      const batch = range(keysPerBatch).map((index) => `${prefixes.transient}${next + index}`)
-      for (const key of batch) publish(key, 'INUSE')
-      await sleep(11)
-      for (const key of batch) publish(key, '')
-    }
   },
 
   untilValue: (key: string, value: string | undefined) => observer.untilValue(key, value),
@@ -116,17 +91,6 @@ export const commands = {
   heapBytes(): number {
     globalThis.gc!()
     return process.memoryUsage().heapUsed
-  },
-
-  async startProfiler(): Promise<void> {
-    profiler.connect()
-    await profiler.post('Profiler.enable')
-    await profiler.post('Profiler.start')
-  },
-
-  async stopProfiler(): Promise<Profiler.Profile> {
-    const { profile } = await profiler.post('Profiler.stop')
-    return profile
   },
 }
 

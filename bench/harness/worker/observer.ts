@@ -5,7 +5,7 @@
 import { now } from '../time.ts'
 
 /** Key prefixes that identify the workload to which a numbered key belongs. */
-export const prefixes = { burst: 'Burst/', round: 'Round/', transient: 'Call/' } as const
+export const prefixes = { burst: 'Burst/', round: 'Round/' } as const
 
 /** A change seen by one participant. `value` is undefined if the key was dropped. */
 export interface Observation {
@@ -34,7 +34,6 @@ export class Observer {
   #recording: Observation[] | undefined
 
   onValue(key: string, value: string | undefined): void {
-    if (key.startsWith(prefixes.transient)) return
     if (key === 'Suspicion') this.counts.suspicions += 1
     if (value === undefined) this.counts.droppedStates += 1
 

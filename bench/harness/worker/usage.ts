@@ -12,7 +12,6 @@ export interface KernelUsage {
   /** Total bytes sent on all network interfaces, including protocol headers. */
   readonly sentBytes: number
   readonly acceptedConnections: number
-  readonly openConnections: number
 }
 
 /** Index of the "transmit bytes" column in `/proc/net/dev`, not counting the interface name. */
@@ -28,7 +27,6 @@ export function readUsage(): KernelUsage {
     cpuMs: (user + system) / 1000,
     sentBytes: sum(interfaces.map((columns) => Number(columns[sentBytesColumn]))),
     acceptedConnections: Number(values[names.indexOf('PassiveOpens')]),
-    openConnections: Number(values[names.indexOf('CurrEstab')]),
   }
 }
 

@@ -26,8 +26,8 @@ import {
   MeasurementError,
   type Bench,
   type Row,
-  type Suite,
-} from '../../harness/suite.ts'
+  type Experiment,
+} from '../../harness/experiment.ts'
 import { now, repeatUntil } from '../../harness/time.ts'
 
 /**
@@ -88,14 +88,13 @@ interface ServerPair {
 }
 
 /** measurements.md describes the method. */
-export const recovery: Suite = {
-  question: "How long do lamps stay wrong after a fault, compared with Asterisk's own mechanisms?",
+export const asteriskRecovery: Experiment = {
   title: `How long lamps stay wrong, in ${formatCount(repetitions, 'pair')} of Asterisk servers for each row`,
   network: 'namespaces',
   limitMs,
 
   async run(bench) {
-    if (!canRunAsterisk()) return bench.leaveOut('recovery', asteriskRequirement)
+    if (!canRunAsterisk()) return bench.leaveOut('asterisk-recovery', asteriskRequirement)
 
     await using cleanup = new Cleanup()
     const pairs = await startPairs(bench, cleanup)

@@ -2,7 +2,14 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster } from '../../harness/cluster.ts'
 import { assertFitsMachine } from '../../harness/measures.ts'
 import { NamespaceHost } from '../../harness/namespace-host.ts'
-import { byClusterSize, type Bench, type Row, type Sizes, type Suite } from '../../harness/suite.ts'
+import {
+  byClusterSize,
+  minQuotedSamples,
+  type Bench,
+  type Row,
+  type Sizes,
+  type Experiment,
+} from '../../harness/experiment.ts'
 
 function nodeCountsOf({ nodes, isQuick, isPublished }: Sizes): readonly number[] {
   if (isPublished) return nodes ?? [8]
@@ -10,20 +17,19 @@ function nodeCountsOf({ nodes, isQuick, isPublished }: Sizes): readonly number[]
 }
 
 /** Network namespaces confine the multicast traffic to this machine. */
-export const discovery: Suite = {
-  question: 'How long does a new node take to find its cluster by mDNS?',
+export const discovery: Experiment = {
   title:
     'The last node of a cluster starts without any address, and finds the others by mDNS. Times are from its start',
   network: 'namespaces',
   flags: ['nodes'],
-  axis: { label: 'nodes', scale: 'log' },
+  curves: [{ label: 'nodes', scale: 'log' }],
   ...byClusterSize(nodeCountsOf, measureCluster),
 }
 
 async function measureCluster(bench: Bench, row: Row, count: number): Promise<void> {
   assertFitsMachine(count)
   const members = count - 1
-  const samples = bench.sizes.isQuick ? 2 : 4
+  const samples = bench.sizes.isQuick ? 2 : minQuotedSamples
   const hosts = NamespaceHost.createMany(members + samples)
   await using cluster = new Cluster(bench, hosts, { mdns: true })
   await cluster.start(hosts.slice(0, members))

@@ -12,8 +12,8 @@ import {
   MeasurementError,
   type Bench,
   type Row,
-  type Suite,
-} from '../../harness/suite.ts'
+  type Experiment,
+} from '../../harness/experiment.ts'
 import { now, withTimeout } from '../../harness/time.ts'
 
 const valueCount = 50_000
@@ -39,8 +39,7 @@ interface LinkedHosts {
   sentBytes(): { readonly office: number; readonly branch: number }
 }
 
-export const bulkImport: Suite = {
-  question: 'How much does a large import delay BLF lamps on a slow WAN link?',
+export const bulkImport: Experiment = {
   title: `The daemon of a head office runs \`db import\` with ${formatCount(valueCount, 'value')} (1.8 MB), and changes ${1000 / lampIntervalMs} BLF lamps a second. The WAN link to the daemon of a branch has ${kbitPerSecond / 1000} Mbit/s`,
   network: 'namespaces',
   needs: ['perl'],

@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process'
 import { Daemon } from '../../harness/daemon.ts'
 import { importLibrary } from '../../harness/library.ts'
 import { NamespaceHost } from '../../harness/namespace-host.ts'
-import { maxEntries, type Suite } from '../../harness/suite.ts'
+import { maxEntries, type Experiment } from '../../harness/experiment.ts'
 import { measureConnections, measureDepartures } from './tenfold/ageing.ts'
 import { measureDaemon } from './tenfold/daemon.ts'
 import { addHeapRow, measureHeap, readHeapAfterVisits, visit } from './tenfold/heap.ts'
@@ -13,8 +13,7 @@ import { libraryAddress, Nodes } from './tenfold/nodes.ts'
 /** The largest number of nodes that a cluster supports, according to the manual. */
 const maxNodes = 200
 
-export const tenfold: Suite = {
-  question: 'Does ten times the work cost ten times as much, and without a long stall?',
+export const tenfold: Experiment = {
   title:
     'The processor time of the main thread for a tenth of each size and for all of it, the longest stall at the full size, and the memory and idle CPU of a daemon',
   network: 'namespaces',

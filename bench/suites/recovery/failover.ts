@@ -1,14 +1,15 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cleanup } from '../../harness/cleanup.ts'
 import { Cluster } from '../../harness/cluster.ts'
-import { timerCycleMs } from '../../harness/measures.ts'
+import { assertFitsMachine, timerCycleMs } from '../../harness/measures.ts'
 import { range } from '../../harness/numbers.ts'
 import { linkSettleMs, openSites, type Sites } from '../../harness/sites.ts'
-import type { Row, Suite } from '../../harness/suite.ts'
+import { formatCount, type Experiment, type Row, type Sizes } from '../../harness/experiment.ts'
 import { now } from '../../harness/time.ts'
 
-const faultsPerRow = 9
 const measure = 'until a change has crossed both ways (ms)'
+
+const withDefaults = ({ nodes, faults = 9 }: Sizes) => ({ nodes: nodes?.[0] ?? 2, faults })
 
 interface Scenario {
   readonly product: 'Lampfield daemon' | 'corosync'
@@ -45,33 +46,44 @@ const scenarios: Readonly<Record<string, Scenario>> = {
 }
 
 /** measurements.md describes the method. */
-export const failover: Suite = {
-  question: 'How fast does a branch recover when its public address or its path changes?',
-  title: `Two daemons on a WAN link with a round trip of 40 ms, and ${faultsPerRow} faults for each row`,
+export const failover: Experiment = {
+  title(sizes) {
+    const { nodes, faults } = withDefaults(sizes)
+    return `One of ${nodes} daemons is behind a WAN link with a round trip of 40 ms. Each row has ${formatCount(faults, 'fault')}`
+  },
   network: 'namespaces',
+  flags: ['nodes', 'faults'],
   needs: ['perl', 'nft'],
   products: ['Lampfield daemon', 'corosync'],
 
   async run(bench) {
+    const { nodes, faults } = withDefaults(bench.sizes)
+    assertFitsMachine(nodes)
     await using cleanup = new Cleanup()
     const measurements: (() => Promise<void>)[] = []
 
     for (const [name, scenario] of Object.entries(scenarios)) {
       const { product, hasBackupPath = false } = scenario
       if (!bench.products.has(product)) continue
+      if (hasBackupPath && nodes > 2) {
+        bench.leaveOut(`the row "${name}"`, 'it needs exactly 2 nodes')
+        continue
+      }
 
       const row = bench.beginRow(name)
       // Fix the order of the rows, which would otherwise follow the first result of each.
       row.add(measure)
-      const sites = await openSites({ nat: product !== 'corosync' })
+      const sites = await openSites({ nat: product !== 'corosync' }, nodes)
       cleanup.onTestFinished(async () => sites[Symbol.asyncDispose]())
 
       const backupAddresses = hasBackupPath ? sites.addBackupPath() : []
       const options = { product, backupAddresses, mdns: false }
-      const cluster = new Cluster(bench, [sites.office, sites.branch], options)
+      const cluster = new Cluster(bench, sites.hosts, options)
       cleanup.onTestFinished(() => cluster[Symbol.asyncDispose]())
       await cluster.start()
-      measurements.push(() => row.attempt(() => measureFaults(row, cluster, sites, scenario)))
+      measurements.push(() =>
+        row.attempt(() => measureFaults(row, cluster, sites, scenario, faults)),
+      )
     }
     await Promise.all(measurements.map((measureRow) => measureRow()))
   },
@@ -82,8 +94,9 @@ async function measureFaults(
   cluster: Cluster,
   sites: Sites,
   scenario: Scenario,
+  faults: number,
 ): Promise<void> {
-  for (const round of range(faultsPerRow)) {
+  for (const round of range(faults)) {
     await sleep(linkSettleMs + Math.random() * timerCycleMs)
     await scenario.causeFault(sites)
 

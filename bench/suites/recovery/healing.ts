@@ -2,16 +2,17 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster, settleMs } from '../../harness/cluster.ts'
 import type { Host } from '../../harness/host.ts'
 import { LoopbackHost } from '../../harness/loopback-host.ts'
-import { timerCycleMs, timeRound } from '../../harness/measures.ts'
+import { assertFitsMachine, timerCycleMs, timeRound } from '../../harness/measures.ts'
 import {
   MeasurementError,
+  type Bench,
+  type Row,
   type Sizes,
-  type Suite,
+  type Experiment,
   type TimelinePoint,
-} from '../../harness/suite.ts'
+} from '../../harness/experiment.ts'
 import type { Observation } from '../../harness/worker/observer.ts'
 
-const nodes = 3
 const keysPerNode = 100
 /**
  * Interval between changes on each node. It is longer than the replication delay, so connected
@@ -28,46 +29,56 @@ function phasesMsOf({ isQuick }: Sizes) {
   return { warmUp: 4000, before: 2000, split: 2000, after: 2000 }
 }
 
-export const healing: Suite = {
-  question: 'How many keys differ between real nodes before, during and after a partition?',
+const nodeCountOf = ({ nodes }: Sizes): number => nodes?.[0] ?? 3
+
+export const healing: Experiment = {
   title: (sizes) =>
-    `Each of ${nodes} processes has ${keysPerNode} keys, and changes one every ${changeIntervalMs} ms. A network partition isolates one process until at least ${phasesMsOf(sizes).split / 1000} s after both sides have dropped each other's states`,
+    `Each of ${nodeCountOf(sizes)} processes has ${keysPerNode} keys, and changes one every ${changeIntervalMs} ms. A network partition isolates one process until at least ${phasesMsOf(sizes).split / 1000} s after both sides have dropped each other's states`,
   network: 'loopback',
+  flags: ['nodes'],
+  hasPublishedPlot: true,
 
   async run(bench) {
-    const phasesMs = phasesMsOf(bench.sizes)
     const row = bench.beginRow('a partition')
-    await using cluster = new Cluster(bench, await LoopbackHost.createMany(nodes))
-    await cluster.start()
-    for (const host of cluster.hosts) await host.call('startRecording')
-    await timeRound(cluster, 0, keysPerNode)
-
-    const timer = keepChanging(cluster.hosts)
-    await sleep(phasesMs.warmUp + phasesMs.before)
-
-    const partitionedAt = cluster.first.isolate()
-    await cluster.untilSplit(cluster.first)
-    await sleep(phasesMs.split + Math.random() * timerCycleMs)
-
-    const healedAt = cluster.first.reconnect()
-    await cluster.exchangePresence()
-    await sleep(phasesMs.after)
-    clearInterval(timer)
-    await sleep(settleMs)
-
-    const recordings = await Promise.all(cluster.hosts.map((host) => host.call('stopRecording')))
-    const moments = countDifferingKeys(recordings).filter(
-      ({ at }) => at >= partitionedAt - phasesMs.before,
-    )
-    const convergedAt = moments.find(({ at, keys }) => at > healedAt && keys === 0)?.at
-    if (convergedAt === undefined) throw new MeasurementError('the nodes did not converge')
-
-    row.add('most keys that differ', Math.max(...moments.map(({ keys }) => keys)))
-    row.add('time to converge (ms)', convergedAt - healedAt)
-
-    const title = `${nodes} real nodes, each changing ${1000 / changeIntervalMs} keys a second`
-    bench.drawTimeline({ title, moments, partitionedAt, healedAt, convergedAt })
+    await row.attempt(() => measurePartition(bench, row))
   },
+}
+
+async function measurePartition(bench: Bench, row: Row): Promise<void> {
+  const phasesMs = phasesMsOf(bench.sizes)
+  const nodes = nodeCountOf(bench.sizes)
+  assertFitsMachine(nodes)
+  await using cluster = new Cluster(bench, await LoopbackHost.createMany(nodes))
+  await cluster.start()
+  await cluster.untilFullMesh()
+  for (const host of cluster.hosts) await host.call('startRecording')
+  await timeRound(cluster, 0, keysPerNode)
+
+  const timer = keepChanging(cluster.hosts)
+  await sleep(phasesMs.warmUp + phasesMs.before)
+
+  const partitionedAt = cluster.first.isolate()
+  await cluster.untilSplit(cluster.first)
+  await sleep(phasesMs.split + Math.random() * timerCycleMs)
+
+  const healedAt = cluster.first.reconnect()
+  await cluster.exchangePresence()
+  await sleep(phasesMs.after)
+  clearInterval(timer)
+  await sleep(settleMs)
+
+  const recordings = await Promise.all(cluster.hosts.map((host) => host.call('stopRecording')))
+  const moments = countDifferingKeys(recordings).filter(
+    ({ at }) => at >= partitionedAt - phasesMs.before,
+  )
+  const convergedAt = moments.find(({ at, keys }) => at > healedAt && keys === 0)?.at
+  if (convergedAt === undefined) throw new MeasurementError('the nodes did not converge')
+
+  row.add('most keys that differ', Math.max(...moments.map(({ keys }) => keys)))
+  row.add('time to converge (ms)', convergedAt - healedAt)
+
+  const title = `${nodes} real nodes, each changing ${1000 / changeIntervalMs} keys a second`
+  bench.drawTimeline({ title, moments, partitionedAt, healedAt, convergedAt })
 }
 
 /**

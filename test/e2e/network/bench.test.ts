@@ -1,4 +1,4 @@
-/** Runs benchmark suites that need namespaces. `unit/bench.slow.test.ts` runs those that do not. */
+/** Runs benchmark suites that need namespaces. `bench/tests` runs the others. */
 import { spawnSync } from 'node:child_process'
 import { describe, expect, test } from 'vitest'
 import { atFullLevel } from '../../support/level.ts'
@@ -37,8 +37,24 @@ describe.runIf(hasPrerequisites('root', 'unshare', 'ip', 'mount', 'openssl'))(
       expect(runBench(parent, '--only discovery --nodes 2')).toContain('"2 nodes":[')
     })
 
+    test('times each failure five times, in a cluster of the given size', () => {
+      const output = runBench('/mnt', "--only failures --nodes 2 --product 'Lampfield daemon'")
+      const [{ title, figures }] = (
+        JSON.parse(output) as {
+          suites: [{ title: string; figures: Record<string, Record<string, number[]>> }]
+        }
+      ).suites
+
+      expect(title).toContain('with 2 participants')
+      for (const column of ['after a partition', 'silent host detected', 'after a crash']) {
+        expect(figures[`${column} (ms)`]!['Lampfield daemon'], column).toHaveLength(5)
+      }
+    })
+
     test('calibrates emulated hosts once, and then times each fault on both builds', () => {
-      const { suites } = JSON.parse(runBench('/mnt', '--only fleet --nodes 3 --against .')) as {
+      const { suites } = JSON.parse(
+        runBench('/mnt', '--only large-clusters --nodes 3 --faults 3 --against .'),
+      ) as {
         suites: [
           { figures: Record<string, Record<string, number[]>>; remarks: string[]; leftOut: object },
         ]

@@ -1,6 +1,6 @@
 /**
  * Tests a real branch whose connection has stopped working, although a new one would work at once.
- * The tests mostly wait, so they run concurrently. The bench suite `failover` measures the times.
+ * The tests mostly wait, so they run concurrently. The bench suite `reconnection` measures the times.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'

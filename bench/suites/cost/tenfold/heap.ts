@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Daemon } from '../../../harness/daemon.ts'
 import type { NamespaceHost } from '../../../harness/namespace-host.ts'
 import { range } from '../../../harness/numbers.ts'
-import type { Bench } from '../../../harness/suite.ts'
+import type { Bench } from '../../../harness/experiment.ts'
 import { poll } from '../../../harness/time.ts'
 import type { Nodes } from './nodes.ts'
 

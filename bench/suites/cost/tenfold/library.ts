@@ -2,7 +2,7 @@
 import type { Node } from 'lampfield'
 import type { BuiltLibrary } from '../../../harness/library.ts'
 import { range } from '../../../harness/numbers.ts'
-import { MeasurementError } from '../../../harness/suite.ts'
+import { MeasurementError } from '../../../harness/experiment.ts'
 import { inBatches, type Meter } from './meter.ts'
 import { keysOf, ttlMs, untilKeys, writeAll, type Nodes } from './nodes.ts'
 

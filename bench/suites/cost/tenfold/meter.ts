@@ -1,7 +1,7 @@
 /** Measures what an operation costs at two sizes, in processor time of the main thread. */
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
 import { startStallProbe, type ThreadCost } from '../../../harness/stall-probe.ts'
-import type { Bench } from '../../../harness/suite.ts'
+import type { Bench } from '../../../harness/experiment.ts'
 
 /** The number of calls that an application makes before it lets other work run. */
 const callsPerBatch = 500

@@ -118,6 +118,40 @@ describe('memory and disk (invariant 7)', () => {
     expect(heapBytes() - emptyBytes).toBeLessThan(1.4 * filledBytes)
   })
 
+  test.for([
+    { workload: 'come and go', keyOf: (change: number) => `Call/${change}`, isUnset: true },
+    {
+      workload: 'are overwritten',
+      keyOf: (change: number) => `PJSIP/${change % 200}`,
+      isUnset: false,
+    },
+  ])(
+    'stay flat on a writer and a reader while device states $workload',
+    async ({ keyOf, isUnset }) => {
+      const cluster = new FaithfulCluster({ seed: 1 })
+      const [writer, reader] = await addServers(cluster, 2)
+      await waitUntilAllAlive(cluster)
+
+      const changesPerStage = 20_000
+      async function heapAfterStage(stage: number): Promise<number> {
+        for (let batch = 0; batch < changesPerStage / 200; batch += 1) {
+          const first = stage * changesPerStage + batch * 200
+          const keys = Array.from({ length: 200 }, (_, index) => keyOf(first + index))
+          const state = batch % 2 === 0 ? 'INUSE' : 'RINGING'
+          for (const key of keys) void writer.node.set('device_state', key, state)
+          await cluster.pass(50)
+          expect(reader.node.get('device_state', keys.at(-1)!)).toBe(state)
+          for (const key of isUnset ? keys : []) void writer.node.unset('device_state', key)
+        }
+        await cluster.pass(65_000)
+        return heapBytes()
+      }
+
+      const warmBytes = await heapAfterStage(0)
+      expect(((await heapAfterStage(1)) - warmBytes) / changesPerStage).toBeLessThan(50)
+    },
+  )
+
   test('grow by about 300 bytes for each past writer, as the manual says', async () => {
     const writerCount = 50_000
     const cluster = new FaithfulCluster({ seed: 1 })

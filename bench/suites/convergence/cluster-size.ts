@@ -13,14 +13,17 @@ import {
   byClusterSize,
   canHoldKeys,
   formatCount,
+  minQuotedSamples,
   type Bench,
   type Row,
   type Sizes,
-  type Suite,
-} from '../../harness/suite.ts'
+  type Experiment,
+} from '../../harness/experiment.ts'
 
 const cores = availableParallelism()
 const defaultKeys = 100
+/** The samples of each fault in a quick run. With fewer, one outlier would change the summary. */
+const quickSamples = 3
 /**
  * Limit on nodes per CPU core in a quick run, because the handshakes of more nodes take too long.
  */
@@ -39,18 +42,19 @@ function nodeCountsOf(sizes: Sizes): readonly number[] {
   return nodes ?? [2, ...larger]
 }
 
-export const real: Suite = {
-  question: 'How does the time to converge grow with the number of real nodes?',
+export const clusterSize: Experiment = {
   title: ({ keys = defaultKeys }) =>
     `Time to converge. Each node is a process with ${formatCount(keys, 'key')}, and all share the ${formatCount(cores, 'core')} of this machine`,
   network: 'loopback',
-  flags: ['nodes', 'keys'],
-  axis: { label: `nodes sharing ${formatCount(cores, 'core')}`, scale: 'log' },
+  flags: ['nodes', 'keys', 'faults'],
+  hasPublishedPlot: true,
+  printsRatios: true,
+  curves: [{ label: `nodes sharing ${formatCount(cores, 'core')}`, scale: 'log' }],
   ...byClusterSize(nodeCountsOf, measureCluster),
 }
 
 async function measureCluster(bench: Bench, row: Row, count: number): Promise<void> {
-  const { keys = defaultKeys, isQuick } = bench.sizes
+  const { keys = defaultKeys, faults, isQuick } = bench.sizes
   assertFitsMachine(count)
   await using cluster = new Cluster(bench, await LoopbackHost.createMany(count))
   await cluster.start()
@@ -67,7 +71,7 @@ async function measureCluster(bench: Bench, row: Row, count: number): Promise<vo
     row.add('burst (ms)', await timeRound(cluster, round, keys))
   }
 
-  const partitions = isQuick ? 2 : 20
+  const partitions = faults ?? (isQuick ? quickSamples : 20)
   const spreadMs = isQuick ? timerCycleMs / 2 : timerCycleMs
   for (const index of range(partitions)) {
     round += 1
@@ -76,7 +80,7 @@ async function measureCluster(bench: Bench, row: Row, count: number): Promise<vo
     await cluster.untilFullMesh()
   }
 
-  const crashes = isQuick ? 1 : 3
+  const crashes = faults ?? (isQuick ? quickSamples : minQuotedSamples)
   for (let crash = 0; crash < crashes; crash += 1) {
     await sleep(settleMs)
     row.add('after a crash (ms)', await timeCrash(cluster, round, keys))

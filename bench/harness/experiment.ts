@@ -1,11 +1,11 @@
 /**
- * The interface between a benchmark suite and the runner: what a suite declares, and how it reports
- * results.
+ * The interface between an experiment and the runner: what an experiment declares, and how it
+ * reports results. An experiment produces one table. `suites.ts` assigns it to a suite.
  */
 import type { Product } from '../products/product.ts'
 
 /**
- * The workload parameters from the command line. Some are lists, such as `--nodes 3,10`. A suite
+ * The workload parameters from the command line. Some are lists, such as `--nodes 3,10`. An experiment
  * measures every value of one list, and uses only the first value of the others.
  */
 export interface Sizes {
@@ -17,14 +17,15 @@ export interface Sizes {
   /** The round trip between any two simulated nodes. By default they share a LAN. */
   readonly latencyMs?: number
   readonly seed: number
-  readonly heartbeatMs: number
+  /** How often each kind of fault is repeated. */
+  readonly faults?: number
   /**
-   * True if the user did not select suites with `--only` or `--readme`. Suites then take fewer
+   * True if the user did not select suites with `--only`, `--all` or `--readme`. Experiments then take fewer
    * samples and skip their slowest data points.
    */
   readonly isQuick: boolean
   /**
-   * True for a `--readme` run, which publishes its results in measurements.md. Suites then skip
+   * True for a `--readme` run, which publishes its results in measurements.md. Experiments then skip
    * their slowest data points, and any figures that another table there already has.
    */
   readonly isPublished?: boolean
@@ -38,16 +39,19 @@ export const sizeFlags = [
   'latency',
   'partition',
   'seed',
-  'heartbeat',
+  'faults',
 ] as const
 export type SizeFlag = (typeof sizeFlags)[number]
+
+/** The fewest samples behind a figure that the README or the findings quote. */
+export const minQuotedSamples = 5
 
 /** The largest number of entries that a cluster supports, according to the manual. */
 export const maxEntries = 100_000
 
 /**
  * Returns whether a cluster of this size stays within `maxEntries` with the requested keys per
- * node. Suites skip the default sizes that don't.
+ * node. Experiments skip the default sizes that don't.
  */
 export function canHoldKeys(nodes: number, { keys = 0 }: Sizes): boolean {
   return nodes * keys <= maxEntries
@@ -56,40 +60,39 @@ export function canHoldKeys(nodes: number, { keys = 0 }: Sizes): boolean {
 export type NetworkKind = 'simulated' | 'emulated' | 'loopback' | 'namespaces'
 
 /** Emulated hosts need namespaces for the real nodes that calibrate them. */
-export const usesNamespaces = ({ network }: Suite): boolean =>
+export const usesNamespaces = ({ network }: Experiment): boolean =>
   network === 'namespaces' || network === 'emulated'
 
-export interface Suite {
-  /** The question that the suite answers, in one line, for `--list` and README.md. */
-  readonly question: string
+export interface Experiment {
   readonly title: string | ((sizes: Sizes) => string)
   readonly network: NetworkKind
-  /** External commands that the suite needs, in addition to those for creating namespaces. */
+  /** External commands that the experiment needs, in addition to those for creating namespaces. */
   readonly needs?: readonly string[]
-  /** Names of the products that the suite compares. */
+  /** Names of the products that the experiment compares. */
   readonly products?: readonly string[]
+  /** The products that the published table compares, if those are fewer. */
+  readonly publishedProducts?: readonly string[]
+  /** Whether the published table has a plot. Set it only if the plot shows more than the table. */
+  readonly hasPublishedPlot?: boolean
   /**
    * Extra text columns that help a reader compare the rows. Maps each column title to a function
    * that returns the cell for a row.
    */
   readonly notes?: Readonly<Record<string, (row: string) => string>>
   /**
-   * The longest time that the suite waits for a sample. A sample that reaches the limit is printed
+   * The longest time that the experiment waits for a sample. A sample that reaches the limit is printed
    * as, for example, "over 30 s".
    */
   readonly limitMs?: number
   /** Whether a run with `--against` also prints the ratio of each median to the baseline's. */
   readonly printsRatios?: boolean
-  /**
-   * If set, the rows are plotted as a curve along this x axis. Each row's name must then start with
-   * its x value, as in "8 nodes".
-   */
-  readonly axis?: Axis
-  /** The size options that the suite uses. An option that no chosen suite uses is refused. */
+  /** The curves on which the rows are plotted. Other rows are plotted one below the other. */
+  readonly curves?: readonly Curve[]
+  /** The size options that the experiment uses. An option that no chosen suite uses is refused. */
   readonly flags?: readonly SizeFlag[]
   /**
-   * Returns the rows that the suite will produce, so that each counts as a step of the progress.
-   * Only suites whose rows can be set on the command line implement this.
+   * Returns the rows that the experiment will produce, so that each counts as a step of the progress.
+   * Only experiments whose rows can be set on the command line implement this.
    */
   plan?(sizes: Sizes): Plan
   run(bench: Bench): Promise<void>
@@ -100,24 +103,27 @@ export interface Plan {
   readonly nodesMax: number
 }
 
-export interface Axis {
+/** The x axis of a curve. The name of each of its rows starts with the x value, as in "8 nodes". */
+export interface Curve {
+  /** Matches the names of the rows on this curve. By default it has all rows. */
+  readonly rows?: RegExp
   readonly label: string
   readonly scale: 'linear' | 'log'
 }
 
 /**
- * The context for one run of a suite: its inputs, and the methods with which it reports results.
+ * The context for one run of an experiment: its inputs, and the methods with which it reports results.
  */
 export interface Bench {
   /** Path of the bundled Lampfield library to benchmark. */
   readonly lampfield: string
   /**
-   * Whether this run measures the baseline build given by `--against`. Suites then skip the rows
+   * Whether this run measures the baseline build given by `--against`. Experiments then skip the rows
    * that don't involve Lampfield, which would be the same for both builds.
    */
   readonly isBaseline: boolean
   /**
-   * The products to compare, by name: those that the suite supports, the user has selected, and are
+   * The products to compare, by name: those that the experiment supports, the user has selected, and are
    * installed.
    */
   readonly products: ReadonlyMap<string, Product>
@@ -127,11 +133,11 @@ export interface Bench {
    */
   beginRow(row: string): Row
   /**
-   * Returns a property of this machine. Only the suite's first run calls `measure`, so that every
+   * Returns a property of this machine. Only the experiment's first run calls `measure`, so that every
    * round and both builds work with the same value.
    */
   calibrate(measure: () => Promise<number>): Promise<number>
-  /** Makes the suite's plot show this timeline instead of the table rows. */
+  /** Makes the experiment's plot show this timeline instead of the table rows. */
   drawTimeline(timeline: Timeline): void
   /** Adds a note below the result table, for details that are known only at run time. */
   remark(message: string): void
@@ -146,7 +152,7 @@ export interface Row {
   add(measure: string, ...samples: readonly number[]): void
   /**
    * Runs a measurement. If it throws a `MeasurementError`, the failure is noted below the table and
-   * the suite continues.
+   * the experiment continues.
    */
   attempt(work: () => Promise<void>): Promise<void>
 }
@@ -185,13 +191,13 @@ export function planOfClusters(counts: readonly number[]): Plan {
 }
 
 /**
- * Builds the `plan` and `run` methods of a suite that measures one row for each cluster size. If
- * one size fails, the failure is reported and the suite continues with the next.
+ * Builds the `plan` and `run` methods of an experiment that measures one row for each cluster size. If
+ * one size fails, the failure is reported and the experiment continues with the next.
  */
 export function byClusterSize(
   nodeCountsOf: (sizes: Sizes) => readonly number[],
   measure: (bench: Bench, row: Row, count: number) => Promise<void>,
-): Pick<Suite, 'plan' | 'run'> {
+): Pick<Experiment, 'plan' | 'run'> {
   return {
     plan: (sizes) => planOfClusters(nodeCountsOf(sizes)),
 

@@ -1,19 +1,23 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster } from '../../harness/cluster.ts'
-import { BurstWriter, collectSamples, timeRound } from '../../harness/measures.ts'
+import { BurstWriter, collectSamples } from '../../harness/measures.ts'
 import { NamespaceHost } from '../../harness/namespace-host.ts'
-import { range } from '../../harness/numbers.ts'
 import { usageDuring, subtractIdle, type ResourceUsage } from '../../harness/resource-usage.ts'
-import { formatCount, type Bench, type Row, type Sizes, type Suite } from '../../harness/suite.ts'
+import {
+  formatCount,
+  type Bench,
+  type Row,
+  type Sizes,
+  type Experiment,
+} from '../../harness/experiment.ts'
 import { now } from '../../harness/time.ts'
 
 const products = ['Lampfield', 'bare gossipsub']
 /**
- * Largest cluster that this suite runs. A larger `--nodes` value is assumed to be meant for another
+ * Largest cluster that this experiment runs. A larger `--nodes` value is assumed to be meant for another
  * suite, and the default sizes are used instead.
  */
 const maxProcesses = 30
-const defaultKeys = 10
 /**
  * Time to wait before measuring idle cost, so that V8 has finished most of its background work
  * after startup.
@@ -26,7 +30,7 @@ const warmUpMs = 8000
 const idle = { samples: 5, eachMs: 2000 }
 const changes = { warmUps: 200, measured: 100 }
 
-/** The columns that the suite `fleet` has too. */
+/** The columns that the suite `large-clusters` has too. */
 export const costColumns = {
   start: 'start until all are connected (s)',
   startCpu: 'processor time for the start (s)',
@@ -44,12 +48,11 @@ function rowName(count: number, product: string): string {
   return product === 'Lampfield' ? nodes : `${nodes}, ${product}`
 }
 
-export const scale: Suite = {
-  question: 'What do many nodes cost that start at once, compared with plain gossipsub?',
+export const simultaneousStart: Experiment = {
   title:
     'Processes start at the same moment on this machine, each with the addresses of those before it. Costs are for one node',
   network: 'namespaces',
-  flags: ['nodes', 'keys'],
+  flags: ['nodes'],
   products,
 
   plan(sizes) {
@@ -64,7 +67,7 @@ export const scale: Suite = {
 
     const { nodes = [] } = bench.sizes
     if (nodes.some((count) => count > maxProcesses)) {
-      bench.leaveOut('the sizes in --nodes', `this suite runs at most ${maxProcesses} nodes`)
+      bench.leaveOut('the sizes in --nodes', `this experiment runs at most ${maxProcesses} nodes`)
     }
 
     for (const count of nodeCountsOf(bench.sizes)) {
@@ -112,15 +115,6 @@ export async function measureCluster(
     idleUsage.cpuMs < least.cpuMs ? idleUsage : least,
   )
   await measureChanges(cluster, row, quietest)
-
-  // Skip the convergence measurement in a `--readme` run, because measurements.md takes that figure
-  // from the `real` suite.
-  const { keys = defaultKeys, isPublished } = bench.sizes
-  if (isPublished) return
-  for (const round of range(5)) {
-    await sleep(200)
-    row.add('time to converge (ms)', await timeRound(cluster, round, keys))
-  }
 }
 
 /**

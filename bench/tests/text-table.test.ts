@@ -1,6 +1,6 @@
 /** Tests how the bench fits its tables into the width of a terminal. */
 import { describe, expect, test } from 'vitest'
-import { formatTextTable } from '../../bench/report/text-table.ts'
+import { formatTextTable } from '../report/text-table.ts'
 
 const rows = [
   ['', 'single change (ms)', 'after a partition (ms)', 'after a crash (ms)'],

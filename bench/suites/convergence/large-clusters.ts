@@ -3,14 +3,15 @@ import { join } from 'node:path'
 import {
   formatCount,
   MeasurementError,
+  minQuotedSamples,
   type Bench,
   type Row,
   type Sizes,
-  type Suite,
-} from '../../harness/suite.ts'
+  type Experiment,
+} from '../../harness/experiment.ts'
 import { formatFigure, summarise } from '../../report/statistics.ts'
-import { costColumns, measureCluster as measureRealCluster } from '../cost/scale.ts'
-import type { Emulation, Report } from './fleet/main.ts'
+import { costColumns, measureCluster as measureRealCluster } from '../cost/simultaneous-start.ts'
+import type { Emulation, Report } from './large-clusters/main.ts'
 
 const defaultKeys = 10
 const maxCalibrationNodes = 16
@@ -46,12 +47,11 @@ function calibrationRowsOf(sizes: Sizes): { readonly real: string; readonly emul
   return { real: `${count} real nodes`, emulated: `${count} nodes, without slowdown` }
 }
 
-export const fleet: Suite = {
-  question: 'How fast does a large cluster converge if each node has a processor of its own?',
+export const largeClusters: Experiment = {
   title: ({ keys = defaultKeys }) =>
     `Nodes with default settings and a cluster key start within a second, and find each other by mDNS. Each has ${formatCount(keys, 'key')}. Costs are for one node`,
   network: 'emulated',
-  flags: ['nodes', 'keys'],
+  flags: ['nodes', 'keys', 'faults'],
 
   plan: (sizes) => ({
     rows: [
@@ -123,14 +123,18 @@ async function measureChangeCost(row: Row, measure: Measure): Promise<number> {
 
 /** Emulates one cluster in a new process, because the emulation replaces parts of Node.js. */
 async function emulate(
-  { lampfield, sizes: { keys = defaultKeys } }: Bench,
+  { lampfield, sizes: { keys = defaultKeys, faults = minQuotedSamples } }: Bench,
   row: Pick<Row, 'add'>,
-  settings: Omit<Emulation, 'lampfield' | 'keys'>,
+  settings: Omit<Emulation, 'lampfield' | 'keys' | 'faults'>,
 ): Promise<void> {
-  const emulation: Emulation = { ...settings, lampfield, keys }
-  const child = fork(join(import.meta.dirname, 'fleet/main.ts'), [JSON.stringify(emulation)], {
-    execArgv: [...process.execArgv, ...heapOptions()],
-  })
+  const emulation: Emulation = { ...settings, lampfield, keys, faults }
+  const child = fork(
+    join(import.meta.dirname, 'large-clusters/main.ts'),
+    [JSON.stringify(emulation)],
+    {
+      execArgv: [...process.execArgv, ...heapOptions()],
+    },
+  )
 
   const ended = new Promise<void>((resolve, reject) => {
     child.on('message', (report: Report) => {

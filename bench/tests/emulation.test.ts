@@ -1,7 +1,7 @@
 /** Tests the model of the bench's emulated hosts, with tasks that declare their own CPU time. */
 import { describe, expect, test } from 'vitest'
-import { EmulatedHost, TcpServer, TcpSocket, type Lan } from '../../bench/harness/emulation/lan.ts'
-import { Scheduler } from '../../bench/harness/emulation/scheduler.ts'
+import { EmulatedHost, TcpServer, TcpSocket, type Lan } from '../harness/emulation/lan.ts'
+import { Scheduler } from '../harness/emulation/scheduler.ts'
 
 const port = 4001
 

@@ -6,7 +6,7 @@ import { EmulatedHost, type Lan } from '../../../harness/emulation/lan.ts'
 import type { Scheduler } from '../../../harness/emulation/scheduler.ts'
 import type { BuiltLibrary } from '../../../harness/library.ts'
 import { sum } from '../../../harness/numbers.ts'
-import { MeasurementError } from '../../../harness/suite.ts'
+import { MeasurementError } from '../../../harness/experiment.ts'
 
 const timeoutMs = 120_000
 
@@ -121,6 +121,10 @@ export class Servers {
 
     await this.#until('agreeing', 5, () => servers.every(({ shown }) => shown.value === expected))
     return Math.max(...servers.map(({ changedAt }) => changedAt)) - startedAt
+  }
+
+  async untilReady(): Promise<void> {
+    await this.#until('becoming ready', 100, () => this.all.every(({ node }) => node?.isReady()))
   }
 
   async untilFullMesh(): Promise<void> {

@@ -1,15 +1,15 @@
-/** What the suite `fleet` does with an emulated cluster. All times here are emulated. */
+/** What the suite `large-clusters` does with an emulated cluster. All times here are emulated. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { timerCycleMs } from '../../../harness/measures.ts'
 import { range } from '../../../harness/numbers.ts'
-import type { Row } from '../../../harness/suite.ts'
-import { costColumns } from '../../cost/scale.ts'
+import { minQuotedSamples, type Row } from '../../../harness/experiment.ts'
+import { costColumns } from '../../cost/simultaneous-start.ts'
 import type { Servers } from './servers.ts'
 
 const startWithinMs = 1000
 /** The time in which the syncs that follow new connections end. */
 const calmMs = 2000
-const samples = { idle: 3, changes: 100, bursts: 3, faults: 3 }
+const samples = { idle: 3, changes: 100, bursts: minQuotedSamples }
 /**
  * The length of the longer partition. It shows how a cluster heals once the isolated node has missed
  * a heartbeat, so a cluster with a longer heartbeat interval skips it.
@@ -21,7 +21,9 @@ const heartbeatMsOf = ({ nodes }: Scenario): number => 1000 * Math.max(1, nodes 
 export interface Scenario {
   readonly nodes: number
   readonly keys: number
-  /** Whether to end after the columns that `scale` has too. */
+  /** How often each fault is repeated. Without faults, only the start is measured. */
+  readonly faults: number
+  /** Whether to end after the columns that `simultaneous-start` has too. */
   readonly isCalibration: boolean
 }
 
@@ -30,6 +32,8 @@ type Columns = Pick<Row, 'add'>
 export async function runScenario(servers: Servers, scenario: Scenario, row: Columns) {
   try {
     await measureStart(servers, scenario, row)
+    if (scenario.faults === 0 && !scenario.isCalibration) return
+
     await measureCosts(servers, scenario, row)
     if (scenario.isCalibration) return
 
@@ -40,7 +44,7 @@ export async function runScenario(servers: Servers, scenario: Scenario, row: Col
       await sleep(500)
     }
 
-    for (const round of range(samples.faults)) {
+    for (const round of range(scenario.faults)) {
       await measurePartitions(servers, scenario, round, row)
       await measureRestart(servers, scenario, row)
     }
@@ -57,10 +61,19 @@ async function measureStart(servers: Servers, { nodes, keys }: Scenario, row: Co
     await sleep(startWithinMs / nodes)
   }
 
-  await servers.timeAgreement()
-  await servers.untilFullMesh()
-  row.add(costColumns.start, (performance.now() - startedAt) / 1000)
-  row.add(costColumns.startCpu, servers.busyMs / 1000)
+  const secondsSinceStart = (): number => (performance.now() - startedAt) / 1000
+  async function measureMesh(): Promise<void> {
+    await servers.timeAgreement()
+    await servers.untilFullMesh()
+    row.add(costColumns.start, secondsSinceStart())
+    row.add(costColumns.startCpu, servers.busyMs / 1000)
+  }
+
+  const [readySeconds] = await Promise.all([
+    servers.untilReady().then(secondsSinceStart),
+    measureMesh(),
+  ])
+  row.add('start until all are ready (s)', readySeconds)
   await settle(servers)
 }
 
@@ -103,7 +116,7 @@ async function measurePartitions(
   row: Columns,
 ) {
   row.add('silent host detected (ms)', await isolateHost(servers, scenario, `Partition${round}`))
-  await sleep((timerCycleMs * (round + Math.random())) / samples.faults)
+  await sleep((timerCycleMs * (round + Math.random())) / scenario.faults)
   row.add('after a partition (ms)', await timeHealing(servers))
   if (heartbeatMsOf(scenario) >= outageMs) return
 

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster } from '../../harness/cluster.ts'
 import { linkSettleMs, openSites, type LinkOptions, type Sites } from '../../harness/sites.ts'
-import { formatCount, type Bench, type Row, type Suite } from '../../harness/suite.ts'
+import { formatCount, type Bench, type Row, type Experiment } from '../../harness/experiment.ts'
 import { withTimeout } from '../../harness/time.ts'
 
 const observationMs = 10_000
@@ -23,8 +23,7 @@ const scenarios: Readonly<Record<string, Scenario>> = {
   },
 }
 
-export const lines: Suite = {
-  question: 'How well do changes cross a WAN link that is idle, interrupted, saturated or slow?',
+export const linkConditions: Experiment = {
   title:
     'A head office and a branch, on a WAN link with a round trip of 40 ms. A flicker is a state that disappears at one of them',
   network: 'namespaces',

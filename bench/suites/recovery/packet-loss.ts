@@ -3,7 +3,13 @@ import { Cluster } from '../../harness/cluster.ts'
 import { assertFitsMachine, timeRound } from '../../harness/measures.ts'
 import { NamespaceHost } from '../../harness/namespace-host.ts'
 import { range, sum } from '../../harness/numbers.ts'
-import { formatCount, type Bench, type Row, type Sizes, type Suite } from '../../harness/suite.ts'
+import {
+  formatCount,
+  type Bench,
+  type Row,
+  type Sizes,
+  type Experiment,
+} from '../../harness/experiment.ts'
 
 const warmUps = 3
 const rounds = 21
@@ -14,8 +20,7 @@ function withDefaults({ nodes, keys = 10, lossPercent, isPublished }: Sizes) {
   return { nodes: nodes?.[0] ?? 5, keys, lossPercent: lossPercent ?? defaults }
 }
 
-export const tcpLoss: Suite = {
-  question: 'How fast do real nodes converge while the network drops packets?',
+export const packetLoss: Experiment = {
   title(sizes) {
     const { nodes, keys } = withDefaults(sizes)
     return `Each of ${nodes} nodes changes ${formatCount(keys, 'key')} at the same moment, ${rounds} times. nftables drops IP packets at random in both directions, and TCP retransmits them`
@@ -23,7 +28,7 @@ export const tcpLoss: Suite = {
   network: 'namespaces',
   flags: ['nodes', 'keys', 'loss'],
   needs: ['nft'],
-  axis: { label: 'packet loss (%)', scale: 'linear' },
+  curves: [{ label: 'packet loss (%)', scale: 'linear' }],
 
   plan(sizes) {
     const { nodes, lossPercent } = withDefaults(sizes)

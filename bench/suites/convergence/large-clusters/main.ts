@@ -6,7 +6,7 @@ import { replaceNodeApis } from '../../../harness/emulation/node-apis.ts'
 import { Processor, Scheduler } from '../../../harness/emulation/scheduler.ts'
 import { createTaskMeter } from '../../../harness/emulation/task-meter.ts'
 import { importLibrary } from '../../../harness/library.ts'
-import { MeasurementError } from '../../../harness/suite.ts'
+import { MeasurementError } from '../../../harness/experiment.ts'
 import { runScenario, type Scenario } from './scenario.ts'
 import { Servers } from './servers.ts'
 

@@ -4,7 +4,7 @@ import { join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { promisify } from 'node:util'
 import { range } from '../../harness/numbers.ts'
-import type { Row, Suite } from '../../harness/suite.ts'
+import type { Row, Experiment } from '../../harness/experiment.ts'
 import { now } from '../../harness/time.ts'
 
 const execFileAsync = promisify(execFile)
@@ -31,8 +31,7 @@ console.log(JSON.stringify({ importedAt, startedAt: now(), processorMs: (user + 
 await node.stop()`
 
 /** measurements.md describes the method. */
-export const startup: Suite = {
-  question: 'How long does an application take from its launch to a started node?',
+export const applicationStart: Experiment = {
   title: `An application imports the library and starts a node, ${startsPerRow} times for each row. Times are from \`node app.js\``,
   network: 'loopback',
 

@@ -1,21 +1,21 @@
 /** Tests what the published tables and their quotations say about the origin of a figure. */
 import { describe, expect, test } from 'vitest'
-import { tablesFile, withResult } from '../../bench/report/publish.ts'
-import { quotations } from '../../bench/report/quotations.ts'
-import { SuiteResult } from '../../bench/report/result.ts'
-import { readSection } from '../../bench/report/sections.ts'
-import { suites } from '../../bench/suites.ts'
-import { read } from '../support/manual-pages.ts'
+import { tablesFile, withResult } from '../report/publish.ts'
+import { quotations } from '../report/quotations.ts'
+import { ExperimentResult } from '../report/result.ts'
+import { readSection } from '../report/sections.ts'
+import { findExperiment } from '../suites.ts'
+import { read } from '../../test/support/manual-pages.ts'
 
-/** Returns measurements.md after a run of a suite in which every cell got the same samples. */
+/** Returns measurements.md after a run of an experiment in which every cell got the same samples. */
 function publish(
-  suite: string,
+  table: string,
   rows: readonly string[],
   measures: readonly string[],
   samples: readonly number[],
   remark = 'All servers ran Asterisk 99.1. The slowdown is 3, from 3 samples.',
 ): string {
-  const result = new SuiteResult(suite, suites[suite]!, { seed: 1, heartbeatMs: 1, isQuick: false })
+  const result = new ExperimentResult(findExperiment(table), { seed: 1, isQuick: false })
   for (const name of rows) {
     for (const measure of measures) result.add({ name }, measure, samples)
   }
@@ -42,7 +42,7 @@ const convergenceColumns = [
 describe('a figure that rests on one sample', () => {
   const cases = [
     {
-      suite: 'recovery',
+      table: 'asterisk-recovery',
       rows: ['Lampfield', 'SIP publication'],
       measures: recoveryColumns,
       file: 'README.md',
@@ -50,7 +50,7 @@ describe('a figure that rests on one sample', () => {
       line: /^\| Lampfield .*/m,
     },
     {
-      suite: 'memory',
+      table: 'memory',
       rows: ['idle'],
       measures: ['resident (MB)'],
       file: 'bench/README.md',
@@ -58,7 +58,7 @@ describe('a figure that rests on one sample', () => {
       line: /.*an idle daemon.*/,
     },
     {
-      suite: 'fleet',
+      table: 'large-clusters',
       rows: ['25 nodes'],
       measures: convergenceColumns,
       file: 'README.md',
@@ -67,24 +67,29 @@ describe('a figure that rests on one sample', () => {
     },
   ]
 
-  test.for(cases)('says so in the table of $suite, and in $file', (each) => {
-    const tables = publish(each.suite, each.rows, each.measures, [70])
+  test.for(cases)('says so in the table of $table, and in $file', (each) => {
+    const tables = publish(each.table, each.rows, each.measures, [70])
 
-    expect(readSection(tables, each.suite)).toMatch(/\| 70 † [^]*^† One sample/m)
+    expect(readSection(tables, each.table)).toMatch(/\| 70 † [^]*^† One sample/m)
     expect(quote(tables, each.file, each.section).match(each.line)?.[0]).toContain('(one sample)')
   })
 
-  test.for(cases)('differs from equal samples in $suite, and in $file', (each) => {
-    const tables = publish(each.suite, each.rows, each.measures, [70, 70])
+  test.for(cases)('differs from equal samples in $table, and in $file', (each) => {
+    const tables = publish(each.table, each.rows, each.measures, [70, 70])
 
-    expect(readSection(tables, each.suite)).not.toContain('†')
+    expect(readSection(tables, each.table)).not.toContain('†')
     expect(quote(tables, each.file, each.section).match(each.line)?.[0]).not.toContain('sample')
   })
 })
 
 describe('the row of res_corosync', () => {
   test('outlasts a run without that module, and keeps its own version of Asterisk', () => {
-    const tables = publish('recovery', ['Lampfield', 'SIP publication'], recoveryColumns, [70, 70])
+    const tables = publish(
+      'asterisk-recovery',
+      ['Lampfield', 'SIP publication'],
+      recoveryColumns,
+      [70, 70],
+    )
     const comparison = quote(tables, 'README.md', 'recovery')
 
     expect(readSection(tables, 'res_corosync')).toBe(readSection(read(tablesFile), 'res_corosync'))
@@ -94,7 +99,7 @@ describe('the row of res_corosync', () => {
 
   test('is quoted from a run that has that module', () => {
     const rows = ['Lampfield', 'SIP publication', 'res_corosync']
-    const tables = publish('recovery', rows, recoveryColumns, [70, 70])
+    const tables = publish('asterisk-recovery', rows, recoveryColumns, [70, 70])
 
     expect(quote(tables, 'README.md', 'recovery')).toMatch(/^\| res_corosync +\| 70 ms +\|/m)
   })
@@ -102,7 +107,13 @@ describe('the row of res_corosync', () => {
 
 test('the README quotes the whole row of the largest emulated cluster, and its slowdown', () => {
   const remark = 'The slowdown is 3 (2.5 to 4), from 3 samples.'
-  const tables = publish('fleet', ['25 nodes', '80 nodes'], convergenceColumns, [70, 70], remark)
+  const tables = publish(
+    'large-clusters',
+    ['25 nodes', '80 nodes'],
+    convergenceColumns,
+    [70, 70],
+    remark,
+  )
 
   const quotation = quote(tables, 'README.md', 'bench')
 

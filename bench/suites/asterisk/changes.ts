@@ -11,21 +11,19 @@ import {
   type PbxPair,
 } from '../../harness/pbx-pair.ts'
 import { asteriskRequirement, canRunAsterisk } from '../../harness/pbx.ts'
-import { formatCount, type Row, type Suite } from '../../harness/suite.ts'
+import { formatCount, type Row, type Experiment } from '../../harness/experiment.ts'
 import { now } from '../../harness/time.ts'
 
 const restartsPerSize = 3
 
 /** measurements.md describes the method. */
-export const asterisk: Suite = {
-  question:
-    'How fast do Asterisk servers share states through Lampfield, compared with SIP PUBLISH?',
+export const asteriskChanges: Experiment = {
   title:
     'Two real Asterisk servers, each with its node, and then the same servers that publish to each other',
   network: 'namespaces',
 
   async run(bench) {
-    if (!canRunAsterisk()) return bench.leaveOut('asterisk', asteriskRequirement)
+    if (!canRunAsterisk()) return bench.leaveOut('asterisk-changes', asteriskRequirement)
 
     for (const [name, startPair] of pairStartersOf(bench)) {
       const row = bench.beginRow(name)
