@@ -11,43 +11,48 @@ const minTitleWidth = 10
 const maxColumnShare = 0.4
 
 /**
- * Formats a table whose first row has the titles. If it is too wide, each spread moves below its
- * median, and the columns that still do not fit continue in a further table.
+ * Formats a table whose first row has the titles. If it is too wide, the titles wrap, then each
+ * spread moves below its median, and the columns that still do not fit continue in a further table.
  */
 export function formatTextTable(rows: Rows, width: number): string {
-  const fits = (candidate: Rows): boolean =>
-    sum(columnWidthsOf(candidate, width).map((each) => each + gap)) - gap <= width
-  if (fits(rows)) return render(rows, width)
+  const fits = (widths: readonly number[]): boolean =>
+    sum(widths) + gap * (widths.length - 1) <= width
+
+  const wide = [Infinity, minTitleWidth].map((each) => columnWidthsOf(rows, width, each)).find(fits)
+  if (wide !== undefined) return render(rows, wide)
 
   const narrow = rows.map((row) => row.map((cell) => cell.replace(/ (?=\(\S+ to .+\)$)/, '\n')))
-  let end = rows[0]!.length
-  const firstColumns = (): Rows => narrow.map((row) => row.slice(0, end))
-  while (end > 2 && !fits(firstColumns())) end -= 1
+  const widths = columnWidthsOf(narrow, width, minTitleWidth)
+  while (widths.length > 2 && !fits(widths)) widths.pop()
 
-  const text = render(firstColumns(), width)
+  const end = widths.length
+  const text = render(
+    narrow.map((row) => row.slice(0, end)),
+    widths,
+  )
   if (end === rows[0]!.length) return text
 
   const rest = rows.map((row) => [row[0]!, ...row.slice(end)])
   return `${text}\n\n${formatTextTable(rest, width)}`
 }
 
-function columnWidthsOf([titles, ...body]: Rows, width: number): number[] {
+function columnWidthsOf([titles, ...body]: Rows, width: number, wrapsTitleAt: number): number[] {
   const longest = (lines: readonly string[]): number =>
     Math.max(...lines.map(({ length }) => length))
 
   return range(titles!.length).map((column) => {
     const title = titles![column]!
-    const titleWidth = Math.max(Math.min(title.length, minTitleWidth), longest(title.split(' ')))
+    const titleWidth = Math.max(Math.min(title.length, wrapsTitleAt), longest(title.split(' ')))
     const cellWidth = longest(body.flatMap((row) => row[column]!.split('\n')))
     return Math.max(titleWidth, Math.min(cellWidth, Math.ceil(maxColumnShare * width)))
   })
 }
 
-function render(rows: Rows, width: number): string {
+function render(rows: Rows, widths: readonly number[]): string {
   const text = table(rows, {
     border: { ...getBorderCharacters('void'), joinBody: '-' },
     drawHorizontalLine: (index) => index === 1,
-    columns: columnWidthsOf(rows, width).map((columnWidth, column, { length }) => ({
+    columns: widths.map((columnWidth, column, { length }) => ({
       width: columnWidth,
       wrapWord: true,
       paddingLeft: 0,

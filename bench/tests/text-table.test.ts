@@ -11,7 +11,13 @@ const rows = [
 const linesAt = (width: number): string[] => formatTextTable(rows, width).split('\n')
 
 describe('a table', () => {
-  test('wraps its titles, and has one line for each row if it fits', () => {
+  test('has one line for its titles if it fits', () => {
+    expect(linesAt(80)[0]).toBe(
+      '         single change (ms)  after a partition (ms)  after a crash (ms)',
+    )
+  })
+
+  test('wraps its titles first', () => {
     expect(linesAt(60)).toEqual([
       '         single change      after a partition   after a',
       '         (ms)               (ms)                crash (ms)',
@@ -32,11 +38,10 @@ describe('a table', () => {
     const lines = linesAt(40)
 
     expect(lines.filter(({ length }) => length > 40)).toEqual([])
-    expect(lines.slice(-6)).toEqual([
+    expect(lines.slice(-5)).toEqual([
       '',
-      '         after a',
-      '         crash (ms)',
-      '-------------------',
+      '         after a crash (ms)',
+      '---------------------------',
       '2 nodes  9.1 †',
       '8 nodes  49 †',
     ])
