@@ -21,8 +21,9 @@ export interface RunConditions {
  * it. Returns a warning for each document that could not be updated.
  */
 export function publish(result: ExperimentResult, conditions: RunConditions): string[] {
-  if (result.experiment.hasPublishedPlot === true)
+  if (result.experiment.hasPublishedPlot === true) {
     writeFileSync(`bench/plots/${result.name}.svg`, renderPlot(result))
+  }
 
   const tables = withResult(readFileSync(tablesFile, 'utf8'), result, conditions)
   writeFileSync(tablesFile, tables)

@@ -53,8 +53,9 @@ function formatConvergence(tables: string): string {
 function slowdownOf(tables: string): string {
   const section = readSection(tables, 'large-clusters')?.replaceAll('\n', ' ')
   const slowdown = section?.match(/The slowdown is (.+?), from/)?.[1]
-  if (slowdown === undefined)
+  if (slowdown === undefined) {
     throw new MissingFigureError('the table of large-clusters lacks its slowdown')
+  }
   return slowdown
 }
 
@@ -142,8 +143,9 @@ function emulatedRowsOf(tables: string): string[] {
   const section = readSection(tables, 'large-clusters') ?? ''
   const rows = section.match(/(?<=^\| )\d+ nodes(?= +\|)/gm) ?? []
   const complete = rows.filter((row) => readSummary(section, row, 'a node joins (ms)'))
-  if (complete.length === 0)
+  if (complete.length === 0) {
     throw new MissingFigureError('the table of large-clusters has no complete row')
+  }
   return complete.toSorted((a, b) => Number.parseInt(a) - Number.parseInt(b))
 }
 
