@@ -123,5 +123,14 @@ export function withHostResolution(
     },
     isPortClosed: async (_, { port }) =>
       peerAddress === undefined || udp.isPortClosed(localAddress, { host: peerAddress, port }),
+    readLocalSockets() {
+      const sockets = udp.readLocalSockets()
+      const toAddress = (host: string): string => (host === peer ? (peerAddress ?? host) : host)
+      return {
+        ...sockets,
+        isLocal: (host) => sockets.isLocal(toAddress(host)),
+        ownerOf: ({ host, port }) => sockets.ownerOf({ host: toAddress(host), port }),
+      }
+    },
   }
 }

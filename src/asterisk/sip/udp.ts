@@ -5,6 +5,7 @@
 import { createSocket } from 'node:dgram'
 import { isIPv6 } from 'node:net'
 import type { Address } from '../settings.ts'
+import { readLocalSockets, type LocalSockets } from './local-sockets.ts'
 
 export interface Udp {
   /** Opens a socket bound to `address`. Rejects if the address cannot be used. */
@@ -15,6 +16,7 @@ export interface Udp {
   ): Promise<UdpSocket>
   /** Tests from the local address `host` whether the UDP port `to` is closed (nothing listens). */
   isPortClosed(host: string, to: Address): Promise<boolean>
+  readLocalSockets(): LocalSockets
 }
 
 export interface UdpSocket {
@@ -72,4 +74,6 @@ export const systemUdp: Udp = {
       })
       socket.bind(0, host, () => socket.connect(to.port, to.host))
     }),
+
+  readLocalSockets,
 }

@@ -621,3 +621,42 @@ describe('the note on MWI lamps that flicker', () => {
     expect(warnings.includes('flickers')).toBe(isPrinted)
   })
 })
+
+describe('the SIP password', () => {
+  test.each([
+    ['13.30.0', true],
+    ['13.31.0', false],
+    ['15.7.4', true],
+    ['16.2.1~dfsg-2ubuntu1', true],
+    ['certified/16.8-cert14', false],
+    ['17.1.0', true],
+    ['18.0.0', false],
+    ['GIT-16-13c1a7b', true],
+    ['GIT-master-13c1a7b', false],
+  ])('for Asterisk %s replaces the check of the port: %s', async (version, isGenerated) => {
+    const { pathTo, setup } = makeSite(transport)
+    writeFileSync(pathTo('console/core show settings'), `  Version:    ${version}\n`)
+
+    expect((await setup(['--dry-run'])).out.includes('asterisk.password (new)')).toBe(isGenerated)
+  })
+
+  test.for([
+    ['is missing', {}, true],
+    ['has other rules', { 'freepbx_chown.conf': '[custom]\nfile = /a,0600,root,root\n' }, true],
+    ['has the rule', { 'freepbx_chown.conf': '[custom]\nfile = SECRET,0600,root,root\n' }, false],
+  ] as const)('is kept private on FreePBX if freepbx_chown.conf %s', async ([, files, isAdded]) => {
+    const { pathTo, setup } = makeFreepbxSite({
+      'lampfield.conf': '[asterisk]\nfollow = forwarding\n',
+    })
+    for (const [name, content] of Object.entries<string>(files)) {
+      writeFileSync(
+        pathTo(`etc/${name}`),
+        content.replace('SECRET', pathTo('etc/pjsip_lampfield.conf')),
+      )
+    }
+
+    const { code, out } = await setup(['--dry-run'])
+    expect(code).toBe(0)
+    expect(out.includes('freepbx_chown.conf')).toBe(isAdded)
+  })
+})

@@ -103,9 +103,14 @@ table inet freepbx {
   }
 }`
 
-/** Resets the owner and mode of Asterisk's configuration files, as FreePBX does at every start. */
-export const resetPermissionsCommand =
-  'chown -R asterisk: /etc/asterisk; chmod 664 /etc/asterisk/*.conf'
+/**
+ * Resets the owner and mode of Asterisk's configuration files, as FreePBX does at every start. It then
+ * applies the rules for single files in freepbx_chown.conf.
+ */
+export const resetPermissionsCommand = String.raw`cd /etc/asterisk; chown -R asterisk: .; chmod 664 *.conf
+cat freepbx_chown.conf 2>/dev/null | sed -n 's/ *;.*//; s/^file = //p' | while IFS=, read -r file mode user group; do
+  chmod "$mode" "$file"; chown "$user:$group" "$file"
+done`
 
 /**
  * The files for the administrator's own configuration, which FreePBX creates empty and never edits.

@@ -54,7 +54,7 @@ describe('the generated configuration', () => {
         credentials: { username: 'node', password },
       } as const
 
-      for (const text of [formatPjsipConf(settings), formatWizardConf(settings, undefined)]) {
+      for (const text of [formatPjsipConf(settings), formatWizardConf(settings)]) {
         const { sections } = readAsteriskConf({ read: () => text, list: () => [] }, '/', 'a.conf')
         const variables = sections.flatMap((section) => section.variables)
         expect(variables.find(({ name }) => name.endsWith('password'))?.value).toBe(password)

@@ -41,7 +41,7 @@ describe('the responses to first PUBLISH requests', () => {
     for (let number = 0; number < requestCount; number += 1) {
       const lines = [
         'PUBLISH sip:lampfield@127.0.0.1 SIP/2.0',
-        `Via: SIP/2.0/UDP 127.0.0.1:5999;branch=z9hG4bK${number}`,
+        `Via: SIP/2.0/UDP 127.0.0.1:5060;branch=z9hG4bK${number}`,
         'From: <sip:tool@127.0.0.1>;tag=1',
         'To: <sip:lampfield@127.0.0.1>',
         `Call-ID: call${number}`,
@@ -49,7 +49,7 @@ describe('the responses to first PUBLISH requests', () => {
         'Event: presence',
         'Content-Length: 0',
       ]
-      site.receive(`${lines.join('\r\n')}\r\n\r\n`, { host: '127.0.0.1', port: 5999 })
+      site.receive(`${lines.join('\r\n')}\r\n\r\n`, { host: '127.0.0.1', port: site.asterisk.port })
     }
     return { cluster, site }
   }

@@ -21,10 +21,16 @@ describe('the generated sections of pjsip.conf', () => {
     for (const name of references) expect(sections).toContain(name)
   })
 
-  test('match a dedicated loopback address without a port', () => {
-    expect(
-      formatPjsipConf({ ...settings, sipListen: { host: '127.0.0.70', port: 5070 } }),
-    ).toContain('match=127.0.0.70\n')
+  const credentials = { username: 'node', password: 'secret' }
+  test.for([
+    ['without a password', {}, {}, '127.0.0.70:5070'],
+    ['with a password', { credentials }, { canMatchPort: true }, '127.0.0.70:5070'],
+    ['with a password, if Asterisk may be old', { credentials }, {}, '127.0.0.70'],
+  ] as const)('identify a node %s', ([, more, options, match]) => {
+    const sipListen = { host: '127.0.0.70', port: 5070 }
+    expect(formatPjsipConf({ ...settings, ...more, sipListen }, options)).toContain(
+      `match=${match}\n`,
+    )
   })
 
   test('have an auth section with an escaped password', () => {
