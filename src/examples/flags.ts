@@ -10,10 +10,9 @@ import { serve } from './serve.ts'
 const flags = defineChannel({
   name: 'flags',
   value: (value: unknown): value is boolean => typeof value === 'boolean',
-  // `lasting` preserves a flag when the server that set it stops, and `persistent` preserves it
-  // when all servers restart.
+  // A lasting flag outlives the server that set it. The data directory also preserves it when all
+  // servers restart.
   lasting: true,
-  persistent: true,
 })
 
 /** Each node locks its data directory, so take the first one that no other copy is using. */

@@ -20,7 +20,7 @@ export async function waitUntil(
 }
 
 export async function waitUntilAllAlive(cluster: VirtualCluster, limitMs?: number): Promise<void> {
-  const tookMs = await cluster.settle(limitMs)
+  const tookMs = await cluster.untilAllAlive(limitMs)
   if (tookMs === undefined) fail(cluster, 'not all servers see each other alive')
 }
 

@@ -2,10 +2,14 @@
  * The latency measurement behind `Node.roundTrips`. It writes test changes, and times how long each
  * neighbour takes to receive and acknowledge them.
  */
+import type { ChannelKey } from '../feed/segment.ts'
 import type { Member } from '../membership/member.ts'
 import { hasCaughtUp } from '../replication/sync/client.ts'
 import type { RoundTripReport } from '../views.ts'
 import type { InspectedNode } from './inspected.ts'
+
+/** The key of the test changes. No node can open its channel, so applications never see them. */
+export const probeKey: ChannelKey = { channel: '$probe', key: 'round-trip' }
 
 /** How long to keep asking a member to acknowledge a change before leaving that sample out. */
 const ackTimeoutMs = 2000

@@ -36,6 +36,8 @@ export type MembershipEvent =
   | { readonly type: 'port-refused'; readonly peer: string }
   /** This process has stalled, and the neighbour `peer` may have declared it dead meanwhile. */
   | { readonly type: 'catch-up-wanted'; readonly peer: string }
+  /** This node has yet to catch up with the neighbour `peer`, or with a member that it relays. */
+  | { readonly type: 'catch-up-due'; readonly peer: string }
   /**
    * The heartbeat of a member that is not a neighbour is overdue. The engine should sync with the
    * neighbour `peer`, which may have a newer heartbeat. If `peer` is undefined, the engine picks a

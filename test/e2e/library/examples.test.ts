@@ -5,6 +5,7 @@
 import { execFileSync, spawn, type ChildProcess } from 'node:child_process'
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { chromium, type Page } from 'playwright-core'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { bundle } from '../../support/bundle.ts'
@@ -176,6 +177,25 @@ describe('the examples on three servers', () => {
     await second!.expectCleanStop('SIGINT')
     const third = servers.find((server) => server !== first && server !== second)
     await third!.expectCleanStop('SIGTERM')
+  })
+
+  test('cron leaves a due run to the others if the leader is cut off', async (context) => {
+    const lan = new Lan(context, 3)
+    const file = await bundle('src/examples/cron.ts')
+    const servers = lan.hosts.map((host) => new ExampleProcess(context, [file], host))
+    const runsOf = ({ output }: ExampleProcess): number => output.split('report at').length - 1
+    const findLeader = () => servers.find((server) => runsOf(server) >= 2)
+    await expect.poll(findLeader, { interval: 20 }).toBeDefined()
+    const leader = findLeader()!
+
+    // The next run is due before the leader can notice that it is alone.
+    await sleep(500)
+    lan.unplug(leader.host)
+    const unpluggedAt = Date.now()
+    await expect.poll(() => servers.some((each) => each !== leader && runsOf(each) >= 3)).toBe(true)
+
+    const [, lastRunAt] = [...leader.output.matchAll(/report at (\d+)/g)].at(-1)!
+    expect(Number(lastRunAt)).toBeLessThan(unpluggedAt)
   })
 
   test('slots adds up the live servers', async (context) => {

@@ -121,7 +121,7 @@ describe('invariant 19: a new node', () => {
     for (let seed = 1; seed <= 10; seed += 1) {
       const cluster = new FaithfulCluster({ seed })
       const servers = await cluster.add(5)
-      await cluster.settle()
+      await cluster.untilAllAlive()
       expect(servers.some(({ node }) => !node.hasJoined())).toBe(true)
 
       cluster.hub.partition(['server1', 'server2'])

@@ -8,15 +8,16 @@ const newer = 2
 
 describe.for([
   { kind: 'default', afterStop: older, afterRestart: undefined, afterUnset: newer },
-  { kind: 'lasting', afterStop: newer, afterRestart: undefined, afterUnset: undefined },
+  { kind: 'lasting', afterStop: newer, afterRestart: newer, afterUnset: undefined },
   { kind: 'persistent', afterStop: older, afterRestart: older, afterUnset: newer },
-  { kind: 'lasting and persistent', afterStop: newer, afterRestart: newer, afterUnset: undefined },
+  { kind: 'lasting, unsaved', afterStop: newer, afterRestart: undefined, afterUnset: undefined },
 ])('a $kind channel behaves as the manual says', ({ kind, ...expected }) => {
   const channel = defineChannel({
     name: 'limits',
     value: isFiniteNumber,
     lasting: kind.includes('lasting'),
-    persistent: kind.includes('persistent'),
+    ...(kind === 'persistent' && { persistent: true }),
+    ...(kind.includes('unsaved') && { persistent: false }),
   })
 
   async function writeOnTwoServers() {

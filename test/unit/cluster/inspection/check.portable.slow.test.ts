@@ -1,8 +1,13 @@
 /** Checks that `check()` has a specific finding for each way in which two nodes can differ. */
+import { defineChannel, isFiniteNumber } from 'lampfield'
 import type { VirtualServer } from 'lampfield/testing'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { failSyncs, keepOnlyHeaders } from '../../../support/sync-faults.ts'
-import { addServers, FaithfulCluster } from '../../../support/virtual-cluster.ts'
+import {
+  addServers,
+  FaithfulCluster,
+  startVirtualCluster,
+} from '../../../support/virtual-cluster.ts'
 
 async function startPair(optionsOfFirst = {}) {
   const cluster = new FaithfulCluster({ seed: 1 })
@@ -156,6 +161,21 @@ describe('check() reports', () => {
 })
 
 describe('roundTrips()', () => {
+  test('works in an application that has only its own channels, and leaves no trace', async () => {
+    const calls = defineChannel({ name: 'calls', value: isFiniteNumber })
+    const [cluster, a, b] = await startVirtualCluster(2, { channels: [calls] })
+    const entries = b.node.stats()['entries']
+    const onEvent = vi.fn<() => void>()
+    for (const name of ['change', 'entry'] as const) b.node.addEventListener(name, onEvent)
+
+    const { members } = await cluster.letRun(a.node.roundTrips({ changes: 3 }))
+    await cluster.pass(1000)
+
+    expect(members[0]?.changeMs).toHaveLength(3)
+    expect(onEvent).not.toHaveBeenCalled()
+    expect(b.node.stats()['entries']).toBe(entries)
+  })
+
   test('has no times for a member whose syncs fail', async () => {
     const { cluster, a } = await startPair()
     failSyncs(a)
