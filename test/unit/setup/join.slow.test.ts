@@ -14,8 +14,10 @@ import {
   symlinkSync,
   writeFileSync,
 } from 'node:fs'
+import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
+import { readClusterKeys } from '../../../src/daemon/configuration/cluster-key.ts'
 import { readConfiguration } from '../../../src/daemon/configuration/configuration.ts'
 import { encodeInvitation } from '../../../src/setup/join/invitation.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
@@ -73,9 +75,9 @@ describe('invite', () => {
     expect([code, out]).toEqual([0, expect.stringMatching(/^\S+\n$/)])
     expect((await cli(['invite', '--address', 'pbx1.example.com', ...first.flags])).out).toBe(out)
     await cli(['join', ...second.flags], out)
-    expect(first.readSettings().keys).toHaveLength(1)
     expect(second.readSettings()).toEqual({
       ...first.readSettings(),
+      keys: readClusterKeys(join(homedir(), '.lampfield.key')),
       peer: [...joinedSettings.peer, expect.stringContaining('/ip4/127.0.0.1/')],
     })
   })
