@@ -93,7 +93,7 @@ async function startCluster(pbx1: Machine, pbx2: Machine): Promise<void> {
   for (const [name, machine] of Object.entries({ pbx1, pbx2 })) {
     writeFileSync(
       machine.path('etc/lampfield/lampfield.conf'),
-      `[general]\nname = ${name}\nkey_file = /etc/lampfield/cluster.key\n`,
+      `[general]\nname = ${name}\nkey_file = /etc/lampfield/cluster.key\nhttp = 127.0.0.1:8090\n`,
     )
   }
   await Promise.all([pbx1, pbx2].map((machine) => machine.run('systemctl start lampfield')))
@@ -130,7 +130,11 @@ lampfield set Custom:door INUSE; lampfield mwi set 100 2`)
       expect(await runOnBoth('cat /var/pid')).toEqual(pids)
       expect(await pbx1.run('stat -c %a /var/backups/*')).toBe('600\n600\n')
 
+      // Dialplans and monitoring have copies of the token.
+      const printToken = 'cat /var/lib/lampfield/http.token'
+      const token = await pbx2.run(printToken)
       await pbx2.run(`${loseDisk}\n${restore}`)
+      expect(await pbx2.run(printToken)).toBe(token)
       await pbx2.untilValuesAre(saved)
       expect(await pbx2.run('lampfield mwi get 100')).toBe('2 new, 0 old\n')
       expect(await pbx2.run(listStates)).not.toContain('Custom:door')
