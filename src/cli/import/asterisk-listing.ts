@@ -31,7 +31,7 @@ export const beginsListing = (line: string): boolean =>
 /**
  * Parses the output of one or more `database show` commands. The output may be incomplete, because
  * Asterisk drops lines that are not read within 100 ms. To detect that, the number of values is
- * compared with each "N results found" line. A mismatch is normally just a warning, because people
+ * compared with each "N results found" line. A mismatch in a file is just a warning, because people
  * also delete lines on purpose.
  */
 export function readListing(lines: readonly string[], firstLine: number, onRow: RowHandler): void {
@@ -47,7 +47,7 @@ export function readListing(lines: readonly string[], firstLine: number, onRow: 
       valueCount += 1
     } else if (statedCount !== undefined) {
       const message = `Asterisk found ${statedCount} results, but the listing has ${valueCount}: ${remedy}`
-      if (Number(statedCount) !== valueCount) onRow({ line, message, severity: 'incomplete' })
+      if (Number(statedCount) !== valueCount) onRow({ line, message, severity: 'miscounted' })
       valueCount = 0
     } else if (text.trim() !== '' && !text.includes('*CLI>')) {
       const message =
