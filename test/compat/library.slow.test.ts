@@ -1,7 +1,7 @@
 /**
  * Exercises every exported name, method, argument and property that the library had at revision
- * 0348c29 (the API of 0.2). A change that fails here would break existing applications, so add the
- * new API alongside the old one instead.
+ * 0348c29 (the API of 0.2). A change that fails here would break existing applications, so make
+ * it only in a major release, and only if users gain by it.
  */
 import { execFileSync } from 'node:child_process'
 import { generateKeyPairSync, sign as signWith, verify as verifyWith } from 'node:crypto'
