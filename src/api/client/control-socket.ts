@@ -4,8 +4,19 @@
  *
  * Any user can create a pipe of any unused name. So the daemon chooses a random name at each start,
  * and records it in the data directory. Other users can open that pipe, but cannot write to it.
+ *
+ * A crash leaves the record behind, and frees the name for any user. So the record counts only while
+ * the daemon holds a lock file, which Windows releases however the process ends.
  */
-import { chmodSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  chmodSync,
+  closeSync,
+  constants,
+  openSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
 import { join } from 'node:path'
 import { LampfieldError, messageOf } from '../../model/error.ts'
 import { isWindows } from '../../user-io/platform.ts'
@@ -19,6 +30,10 @@ const maxSocketPathBytes = 103
 const pipePathPattern = /^\\\\\.\\pipe\\lampfield-[\da-f-]{36}$/
 const randomPipePath = (): string => `\\\\.\\pipe\\lampfield-${crypto.randomUUID()}`
 const pipeRecordOf = (dataDirectory: string): string => join(dataDirectory, 'control.pipe')
+const lockFileOf = (dataDirectory: string): string => join(dataDirectory, 'control.lock')
+
+/** libuv's `UV_FS_O_EXLOCK` on Windows: while the file is open, opening it again fails with EBUSY. */
+const exclusiveLockFlag = 0x1000_0000
 
 /** Returns the path for clients to connect to. Throws if the data directory is unusable. */
 export function controlSocketPath(dataDirectory: string): string {
@@ -33,35 +48,61 @@ export function controlSocketPath(dataDirectory: string): string {
   )
 }
 
-/** Calls `listen` with the path for a new control socket, and makes it available to this user. */
+/**
+ * Calls `listen` with the path for a new control socket, and makes it available to this user. Call the
+ * returned function before closing the socket, after which any user could take the name of its pipe.
+ */
 export async function openControlSocket(
   dataDirectory: string,
   listen: (path: string) => Promise<void>,
-): Promise<void> {
-  if (isWindows()) {
-    const pipePath = randomPipePath()
-    await listen(pipePath)
-    writeFileSync(pipeRecordOf(dataDirectory), pipePath)
-    return
-  }
+): Promise<() => void> {
+  if (isWindows()) return openPipe(dataDirectory, listen)
 
   const path = controlSocketPath(dataDirectory)
   // Remove any stale socket file left behind by a killed daemon.
   rmSync(path, { force: true })
   await listen(path)
   chmodSync(path, 0o600)
+  // Node.js removes the file of a Unix socket itself.
+  return () => {}
 }
 
-/**
- * Call this before closing the control socket, after which any user could take the name of its pipe.
- * A Unix socket needs nothing, because Node.js removes its file.
- */
-export function withdrawControlSocket(dataDirectory: string): void {
-  if (isWindows()) rmSync(pipeRecordOf(dataDirectory), { force: true })
+async function openPipe(
+  dataDirectory: string,
+  listen: (path: string) => Promise<void>,
+): Promise<() => void> {
+  // A command that has a stale lock file open would keep this daemon from locking it.
+  rmSync(lockFileOf(dataDirectory), { force: true })
+  const pipePath = randomPipePath()
+  await listen(pipePath)
+  // Replace a stale record before taking the lock, which would make that record count again.
+  writeFileSync(pipeRecordOf(dataDirectory), pipePath)
+  const lock = openSync(
+    lockFileOf(dataDirectory),
+    constants.O_WRONLY | constants.O_CREAT | exclusiveLockFlag,
+  )
+
+  return () => {
+    closeSync(lock)
+    rmSync(lockFileOf(dataDirectory), { force: true })
+    rmSync(pipeRecordOf(dataDirectory), { force: true })
+  }
+}
+
+function isLocked(file: string): boolean {
+  try {
+    closeSync(openSync(file, 'r'))
+    return false
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'EBUSY') return true
+    throw error
+  }
 }
 
 function readPipePath(dataDirectory: string): string | undefined {
   try {
+    if (!isLocked(lockFileOf(dataDirectory))) return undefined
+
     const path = readFileSync(pipeRecordOf(dataDirectory), 'utf8').trim()
     return pipePathPattern.test(path) ? path : undefined
   } catch (cause) {
