@@ -8,7 +8,7 @@ import {
   type Configuration,
   type Flags,
 } from './configuration/configuration.ts'
-import { userDataDirectory } from './configuration/settings.ts'
+import { userDataDirectory } from './configuration/data-directory.ts'
 import { shellQuote } from '../model/name.ts'
 
 const suggestedHttpAddress = '127.0.0.1:8090'
