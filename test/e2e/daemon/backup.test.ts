@@ -120,7 +120,8 @@ describe("the manual's page on backup", () => {
 
       await startCluster(pbx1, pbx2)
       await pbx2.run(`lampfield db put desk 1 007; lampfield db put cidname 100 Ann
-lampfield set Custom:door INUSE; lampfield mwi set 100 2`)
+lampfield set Custom:door INUSE; lampfield mwi set 100 2
+lampfield keygen /var/lib/lampfield/.lampfield.key`)
       await pbx1.untilValuesAre(saved)
 
       const pids = await runOnBoth('cat /var/pid')
@@ -130,11 +131,10 @@ lampfield set Custom:door INUSE; lampfield mwi set 100 2`)
       expect(await runOnBoth('cat /var/pid')).toEqual(pids)
       expect(await pbx1.run('stat -c %a /var/backups/*')).toBe('600\n600\n')
 
-      // Dialplans and monitoring have copies of the token.
-      const printToken = 'cat /var/lib/lampfield/http.token'
-      const token = await pbx2.run(printToken)
+      const printSecrets = 'cd /var/lib/lampfield; cat .lampfield.key http.token'
+      const secrets = await pbx2.run(printSecrets)
       await pbx2.run(`${loseDisk}\n${restore}`)
-      expect(await pbx2.run(printToken)).toBe(token)
+      expect(await pbx2.run(printSecrets)).toBe(secrets)
       await pbx2.untilValuesAre(saved)
       expect(await pbx2.run('lampfield mwi get 100')).toBe('2 new, 0 old\n')
       expect(await pbx2.run(listStates)).not.toContain('Custom:door')
