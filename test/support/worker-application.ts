@@ -20,6 +20,9 @@ export interface Settings {
   readonly workerCount?: number
   /** Shortens the workers' long intervals, so that a test need not wait a minute for an mDNS query. */
   readonly maxIntervalMs?: number
+  /** Reports a lasting count of all starts, instead of the sum. */
+  readonly countsStarts?: boolean
+  readonly ignoresDisconnect?: boolean
 }
 
 export interface Report {
@@ -31,7 +34,8 @@ export interface Report {
 
 export type Command = keyof typeof commands
 
-const { options, workerCount = 3, maxIntervalMs }: Settings = JSON.parse(process.argv[2]!)
+const settings: Settings = JSON.parse(process.argv[2]!)
+const { options, workerCount = 3, maxIntervalMs, countsStarts, ignoresDisconnect } = settings
 const downloadMs = 2500
 const sums = new Map<Worker, number>()
 const exitCodes: number[] = []
@@ -40,7 +44,7 @@ function report(changes: Partial<Report>): void {
   process.send!(changes)
 }
 
-async function startWorker(): Promise<void> {
+async function startWorker(readyEvent: 'message' | 'listening' = 'message'): Promise<void> {
   const worker = cluster.fork()
   worker.on('message', (sum: number) => {
     sums.set(worker, sum)
@@ -52,14 +56,14 @@ async function startWorker(): Promise<void> {
     exitCodes.push(exitCode)
     report({ exitCodes, sums: [...sums.values()] })
   })
-  await once(worker, 'message')
+  await once(worker, readyEvent)
 }
 
 /** Like `pm2 reload`, starts each new worker before it stops an old one. */
-async function reload(): Promise<void> {
+async function reload(readyEvent?: 'listening'): Promise<void> {
   const oldWorkers = [...sums.keys()]
   for (const worker of oldWorkers) {
-    await startWorker()
+    await startWorker(readyEvent)
     worker.process.kill('SIGINT')
     await once(worker, 'exit')
   }
@@ -88,6 +92,8 @@ function listSockets(state: string): { port: number; pid: number }[] {
 
 const commands = {
   reload,
+  // By default, pm2 takes the first port that a worker shares as the sign that it is ready.
+  reloadAtFirstPort: () => reload('listening'),
   disconnectDuringDownload,
   disconnectAll: () => cluster.disconnect(),
   disconnectDialled: () => findDialledWorker().disconnect(),
@@ -102,9 +108,17 @@ function limitIntervals(maxMs: number): void {
 
 if (cluster.isPrimary) {
   process.on('message', (command: Command) => void commands[command]())
-  await Promise.all(Array.from({ length: workerCount }, startWorker))
+  await Promise.all(Array.from({ length: workerCount }, () => startWorker()))
 } else {
   if (maxIntervalMs !== undefined) limitIntervals(maxIntervalMs)
+
+  const slots = defineChannel({ name: 'slots', value: isFiniteNumber, reducer: sumReducer })
+  const counts = defineChannel({ name: 'counts', value: isFiniteNumber, lasting: true })
+  const node = createNode({ channels: [slots, counts], ...options })
+  await node.start()
+  await node.set(slots, 'free', 10)
+  const starts = (node.get(counts, 'starts') ?? 0) + 1
+  await node.set(counts, 'starts', starts)
 
   const server = createServer((_, response) => {
     response.setHeader('connection', 'close').flushHeaders()
@@ -112,15 +126,12 @@ if (cluster.isPrimary) {
   })
   await once(server.listen(8080, '127.0.0.1'), 'listening')
 
-  const slots = defineChannel({ name: 'slots', value: isFiniteNumber, reducer: sumReducer })
-  const node = createNode({ channels: [slots], ...options })
-  await node.start()
-  await node.set(slots, 'free', 10)
-
-  const timer = setInterval(() => process.send!(node.get(slots, 'free'), () => {}), 100)
+  const read = (): number | undefined => (countsStarts ? starts : node.get(slots, 'free'))
+  const timer = setInterval(() => process.send!(read(), () => {}), 100)
   const stop = (): void => {
     clearInterval(timer)
     void node.stop().then(() => process.exit())
   }
-  process.once('SIGINT', stop).once('disconnect', stop)
+  process.once('SIGINT', stop)
+  if (!ignoresDisconnect) process.once('disconnect', stop)
 }
