@@ -16,7 +16,8 @@ import { until } from '../../support/wait.ts'
 const sitesDirectory = makeTempDirectory()
 
 const modules =
-  'res_sorcery_{config,memory,astdb} res_pjproject res_pjsip res_pjsip_{endpoint_identifier_ip,pubsub,outbound_publish,publish_asterisk}'
+  'res_sorcery_{config,memory,astdb} res_pjproject res_pjsip res_pjsip_{endpoint_identifier_ip,pubsub,outbound_publish,publish_asterisk} ' +
+  'res_pjsip_{authenticator_digest,messaging} func_{cut,db,devstate,strings}'
 
 const pickupListing = `  '_**.' =>  1. Macro(user-callerid)
              2. Set(PICKUP_EXTEN=100)
@@ -637,7 +638,9 @@ describe('the SIP password', () => {
     const { pathTo, setup } = makeSite(transport)
     writeFileSync(pathTo('console/core show settings'), `  Version:    ${version}\n`)
 
-    expect((await setup(['--dry-run'])).out.includes('asterisk.password (new)')).toBe(isGenerated)
+    const { code, out } = await setup(['--dry-run'])
+    expect(code).toBe(0)
+    expect(out.includes('asterisk.password (new)')).toBe(isGenerated)
   })
 
   test.for([
