@@ -49,6 +49,7 @@ function broadcast(): void {
   console.log(`Online: ${users}`)
   for (const socket of server.clients) socket.send(users)
 }
+broadcast()
 
 function stop(): void {
   http.close().closeAllConnections()
