@@ -24,6 +24,7 @@ const suites: Suite[] = [
   { flags: '--servers 8', simulate: simulateOneNetwork, gate: 1, full: 30, regressions: [57, 122, 557, 968, 1_030_014] },
   { flags: '--servers 2', simulate: simulateOneNetwork, options: { size: 2 }, gate: 4, full: 10 },
   { flags: '--servers 3', simulate: simulateOneNetwork, options: { size: 3 }, gate: 4, full: 15, regressions: [32, 48, 290, 730_178] },
+  { flags: '--servers 30', simulate: simulateOneNetwork, options: { size: 30 }, gate: 0, full: 2 },
   { flags: '--sites', simulate: simulateSites, gate: 1, full: 6, regressions: [19] },
   { flags: '--topologies', simulate: simulateTopology, gate: 1, full: 30, regressions: [34, 47, 179, 797] },
   { flags: '--topologies --mixed', simulate: simulateTopology, options: mixed, gate: 1, full: 11, regressions: [14] },
@@ -34,7 +35,9 @@ const suites: Suite[] = [
   { flags: '--scenes', simulate: simulateRareScenarios, gate: 1, full: 5 },
 ]
 
-describe.each(suites)('random histories of the engine with $flags', (suite) => {
+const suitesAtLevel = suites.filter((suite) => seedsOf(suite).length > 0)
+
+describe.each(suitesAtLevel)('random histories of the engine with $flags', (suite) => {
   const { flags, simulate, options = {} } = suite
 
   test.each(seedsOf(suite))('the invariants hold with seed %i', async (seed) => {
