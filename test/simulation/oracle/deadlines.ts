@@ -25,7 +25,7 @@ const overlapBoundMs = 10_000
  * The time for a server that still looks far, because a fault came between a slow first handshake and
  * the first ping. It includes a second for the stalls of a node that has just started.
  */
-const farBoundMs = 16_000
+export const farBoundMs = 16_000
 
 /**
  * The time after the last fault in which all failed servers are dropped, even after packet loss.
