@@ -24,6 +24,8 @@ import { asteriskRequirement, canRunAsterisk, setState, setUpLampfield } from '.
 import {
   formatCount,
   MeasurementError,
+  minQuotedSamples,
+  type Sizes,
   type Bench,
   type Row,
   type Experiment,
@@ -34,7 +36,7 @@ import { now, repeatUntil } from '../../harness/time.ts'
  * How often each mechanism for sharing states (Lampfield, SIP PUBLISH, res_corosync) is measured.
  * Each repetition uses a new pair of servers, so that damage from one cannot affect the next.
  */
-const repetitions = 5
+const repetitionsOf = ({ faults = minQuotedSamples }: Sizes): number => faults
 export const limitMs = 30_000
 /**
  * Duration of the partition, chosen to exceed the timeouts of all mechanisms. The longest is in
@@ -89,8 +91,10 @@ interface ServerPair {
 
 /** measurements.md describes the method. */
 export const asteriskRecovery: Experiment = {
-  title: `How long lamps stay wrong, in ${formatCount(repetitions, 'pair')} of Asterisk servers for each row`,
+  title: (sizes) =>
+    `How long lamps stay wrong, in ${formatCount(repetitionsOf(sizes), 'pair')} of Asterisk servers for each row`,
   network: 'namespaces',
+  flags: ['faults'],
   limitMs,
 
   async run(bench) {
@@ -118,7 +122,7 @@ async function startPairs(bench: Bench, cleanup: Cleanup): Promise<ServerPair[]>
   const rows = chooseMechanisms(bench).map((name) => ({ name, row: bench.beginRow(name) }))
 
   const pairs: ServerPair[] = []
-  for (const { name, row } of range(repetitions).flatMap(() => rows)) {
+  for (const { name, row } of range(repetitionsOf(bench.sizes)).flatMap(() => rows)) {
     await row.attempt(async () => {
       const lan = new Lan(cleanup, 2)
       const servers = await startPbxServers(cleanup, range(2).map(createTemplate), lan.hosts, false)
