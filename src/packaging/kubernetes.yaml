@@ -12,16 +12,23 @@ spec:
   ports: [{ name: lampfield, port: 4001 }]
 ---
 apiVersion: apps/v1
-kind: Deployment
+kind: StatefulSet
 metadata:
   name: pbx
 spec:
   replicas: 3
-  # Stop an old pod only after a new one has synced the state that must survive,
-  # such as night mode and voicemail counts. A new pod with a wrong cluster key
-  # does not become ready, so the rollout stalls and the old pods keep running.
-  strategy:
-    rollingUpdate: { maxSurge: 1, maxUnavailable: 0 }
+  serviceName: lampfield
+  # Start all pods at once, so that a pod that cannot start does not hold up the others.
+  # An update still replaces one pod at a time.
+  podManagementPolicy: Parallel
+  # Each pod keeps its values, such as night mode and voicemail counts, on a volume of its own.
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: { storage: 1Gi }
   selector:
     matchLabels: { app: pbx }
   template:
@@ -30,17 +37,17 @@ spec:
     spec:
       securityContext:
         fsGroup: 4001
-      # Prefer different machines, so that the values survive the loss of one.
+      # Prefer different machines, so that the cluster survives the loss of one.
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: { app: pbx }
-          matchLabelKeys: [pod-template-hash]
       containers:
         # Use your own Asterisk image. Its pjsip.conf needs a UDP transport on port 5060,
         # and the line: #include lampfield/pjsip.conf
+        # In a pod without IPv4, it also needs an entityid: see the manual.
         # Under the "restricted" pod standard, it also needs a securityContext like the node's.
         - name: asterisk
           image: asterisk
@@ -54,12 +61,11 @@ spec:
           args: [start, --no-mdns, --peer, lampfield]
           env:
             - { name: LAMPFIELD_KEY_FILE, value: /run/secrets/lampfield/cluster.key }
-            - { name: LAMPFIELD_HTTP, value: '0.0.0.0:8090' }
+            # This address accepts both IPv4 and IPv6.
+            - { name: LAMPFIELD_HTTP, value: '[::]:8090' }
             - { name: LAMPFIELD_HTTP_TOKEN_FILE, value: /run/secrets/lampfield/token }
             - { name: LAMPFIELD_ASTERISK_MODE, value: bridge }
             - { name: LAMPFIELD_REDUCERS_LATEST, value: 'Custom:night*' }
-            # A pod that was killed never returns, so end its alarm.
-            - { name: LAMPFIELD_FORGET_AFTER, value: 10m }
           securityContext:
             runAsNonRoot: true
             runAsUser: 4001
@@ -84,10 +90,8 @@ spec:
           secret: { secretName: lampfield, defaultMode: 288 }
         - name: pjsip
           configMap: { name: lampfield-pjsip }
-        - name: data
-          emptyDir: {}
 ---
-# Let "kubectl drain" evict one pod at a time, so that the others keep the values.
+# Let "kubectl drain" evict one pod at a time, so that the others keep serving calls.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -4,7 +4,7 @@
  * `UPDATES=30` for a long series of rolling updates.
  */
 import { execFileSync } from 'node:child_process'
-import { readFileSync } from 'node:fs'
+import { mkdtempSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { parse, parseAllDocuments } from 'yaml'
@@ -60,6 +60,20 @@ async function mountReadOnly(
 const makeVolume = ({ system }: Container) =>
   system.run(`install -d -o ${imageUser.uid} -g ${imageUser.gid} -m 700 /var/lib/lampfield`)
 
+interface RunningContainer extends Container {
+  terminate(): Promise<void>
+  saveVolume(): void
+}
+
+/** Stops the nodes at once, and removes their containers. Only their volumes remain. */
+async function removeAll(containers: readonly RunningContainer[]): Promise<void> {
+  await Promise.all(containers.map((container) => container.terminate()))
+  for (const container of containers) {
+    container.saveVolume()
+    await container.remove()
+  }
+}
+
 const pbxTemplate = (include: string): PbxTemplate => ({
   suite: plainAsterisk.suite,
   files: {
@@ -69,61 +83,69 @@ const pbxTemplate = (include: string): PbxTemplate => ({
 })
 
 describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('the container manifests', () => {
-  test('the nodes of compose.yaml discover each other by their service name', async (t) => {
-    const { services, secrets } = parse(read('src/packaging/compose.yaml'))
-    const [[name, service]] = Object.entries<any>(services) as [[string, any]]
+  test('the nodes of compose.yaml find each other, and keep their values after "down"', async (t) => {
+    const { services, secrets, volumes } = parse(read('src/packaging/compose.yaml'), {
+      merge: true,
+    })
     const readCreatedFile = await runManualCommands(
       composeDirectory,
       example('containers.md', 'chgrp'),
     )
-    // Compose bind-mounts a secret, so the container sees the group and mode of the file on the
-    // host.
-    const [secret] = service.secrets
-    const [group, mode] = execFileSync('stat', ['-c', '%g %a', secrets[secret].file], {
-      cwd: composeDirectory,
-    })
-      .toString()
-      .trim()
-      .split(' ')
-    const network = new ContainerNetwork(t, service.deploy.replicas)
-    const nodes = []
-    while (nodes.length < service.deploy.replicas) {
-      const container = await network.create(name, pbxTemplate(''), false)
-      await mountReadOnly(
-        container,
-        '/run/secrets',
-        { [secret]: readCreatedFile(secrets[secret].file) },
-        Number(group),
-        mode!,
+    const network = new ContainerNetwork(t, Object.keys(services).length)
+
+    const startService = async (service: any) => {
+      const container = await network.create(
+        service.networks.default.aliases[0],
+        pbxTemplate(''),
+        false,
       )
+      await container.system.run(`hostname ${service.hostname}`)
+
+      // Compose bind-mounts a secret, so the container sees the group and mode of the file on the
+      // host.
+      const [secret] = service.secrets
+      const { gid, mode } = statSync(join(composeDirectory, secrets[secret].file))
+      const files = { [secret]: readCreatedFile(secrets[secret].file) }
+      await mountReadOnly(container, '/run/secrets', files, gid, (mode & 0o777).toString(8))
+
+      const [volume, path] = service.volumes[0].split(':')
+      expect(volumes).toHaveProperty(volume)
       await makeVolume(container)
-      await container.system.run(
-        'mount --bind /var/lib/lampfield /var/lib/lampfield && mount -o remount,bind,ro /',
-      )
-      nodes.push(
-        startProcess(container, {
-          args: service.command,
-          env: service.environment,
-          group: Number(service.group_add[0]),
-        }),
-      )
+      const saveVolume = network.attachVolume(container, volume, path)
+      await container.system.run(`mount --bind ${path} ${path} && mount -o remount,bind,ro /`)
+
+      const node = startProcess(container, {
+        args: service.command,
+        env: service.environment,
+        group: Number(service.group_add[0]),
+      })
+      return { ...container, ...node, saveVolume, service }
     }
-    for (const node of nodes) {
-      await expect.poll(() => node.exec('check --others 2')).toMatch(/all agree$/)
-      expect(await node.exec(service.healthcheck.test.slice(2).join(' '))).not.toMatch(
-        /is open|exit \d$/,
-      )
+    const up = async () => {
+      const nodes = await Promise.all(Object.values(services).map(startService))
+      for (const { exec, service } of nodes) {
+        await expect.poll(() => exec('check --others 2')).toMatch(/all agree$/)
+        expect(await exec(service.healthcheck.test.slice(2).join(' '))).not.toMatch(/exit \d$/)
+      }
+      return nodes
     }
+
+    const nodes = await up()
+    await nodes[0]!.exec('db put desk 104 Ann')
+    await removeAll(nodes)
+
+    for (const { exec } of await up()) expect(await exec('db get desk 104')).toBe('Ann')
   })
 
-  fullTest(
-    'rolling updates of kubernetes.yaml lose no value and no server',
+  fullTest.for(['IPv4', 'IPv6'] as const)(
+    'kubernetes.yaml loses no value and no server in updates, or if scaled to zero, with %s',
     { timeout: 300_000 + updateCount * 120_000 },
-    async (t) => {
-      const [service, deployment] = parseAllDocuments(read('src/packaging/kubernetes.yaml')).map(
+    async (family, t) => {
+      const [service, statefulSet] = parseAllDocuments(read('src/packaging/kubernetes.yaml')).map(
         (document) => document.toJS(),
       )
-      const { containers, initContainers, volumes, securityContext } = deployment.spec.template.spec
+      const { containers, initContainers, volumes, securityContext } =
+        statefulSet.spec.template.spec
       const [[asterisk], [sidecar]] = [containers, initContainers]
       // As a native sidecar, Lampfield stops after Asterisk. It has no readiness or liveness probe,
       // so that a stalled node cannot make the pod unready.
@@ -135,11 +157,11 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('the container mani
       expect(service.spec).toMatchObject({
         clusterIP: 'None',
         publishNotReadyAddresses: true,
-        selector: deployment.spec.template.metadata.labels,
+        selector: statefulSet.spec.template.metadata.labels,
       })
-      expect(deployment.spec.strategy.rollingUpdate).toEqual({ maxSurge: 1, maxUnavailable: 0 })
+      expect(statefulSet.spec.podManagementPolicy).toBe('Parallel')
       const readCreatedFile = await runManualCommands(
-        kubernetesDirectory,
+        mkdtempSync(join(kubernetesDirectory, family)),
         example('containers.md', 'asterisk config'),
       )
       /**
@@ -154,17 +176,22 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('the container mani
           line.match(/(?<==)\S+/g)!.map((fileName) => [fileName, readCreatedFile(fileName)]),
         )
       }
-      const network = new ContainerNetwork(t, deployment.spec.replicas + 1)
+      const network = new ContainerNetwork(t, statefulSet.spec.replicas, 'Kubernetes', family)
 
-      const startPod = async () => {
+      const startPod = async (ordinal: number) => {
         const container = await network.create(
           service.metadata.name,
           pbxTemplate('#include lampfield/pjsip.conf\n'),
           false,
         )
+        const podName = `${statefulSet.metadata.name}-${ordinal}`
+        await container.system.run(
+          `hostname ${podName}; echo ${container.address} ${podName} >>/etc/hosts`,
+        )
+
         const { fsGroup } = securityContext
         for (const { name, mountPath } of [...asterisk.volumeMounts, ...sidecar.volumeMounts]) {
-          const { secret, configMap } = volumes.find((volume: any) => volume.name === name)
+          const { secret, configMap } = volumes.find((volume: any) => volume.name === name) ?? {}
           if (secret !== undefined) {
             await mountReadOnly(
               container,
@@ -175,8 +202,20 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('the container mani
             )
           } else if (configMap !== undefined) {
             await mountReadOnly(container, mountPath, filesOf(configMap.name), fsGroup, '644')
-          } else await container.system.run(`install -d -g ${fsGroup} -m 2777 ${mountPath}`)
+          }
         }
+
+        // The kubelet gives the group of the pod access to all files of a persistent volume.
+        const [claim] = statefulSet.spec.volumeClaimTemplates
+        const { mountPath } = sidecar.volumeMounts.find(
+          ({ name }: any) => name === claim.metadata.name,
+        )
+        await container.system.run(`install -d -m 2775 ${mountPath}`)
+        const saveVolume = network.attachVolume(container, podName, mountPath)
+        await container.system.run(
+          `chgrp -R ${fsGroup} ${mountPath} && chmod -R g+rwX ${mountPath}`,
+        )
+
         const node = startProcess(container, {
           args: sidecar.args,
           env: Object.fromEntries(sidecar.env.map(({ name, value }: any) => [name, value])),
@@ -190,12 +229,17 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('the container mani
           )
         }
         await until(() => probe(sidecar.startupProbe))
+        if (family === 'IPv6') await container.system.run(example('containers.md', 'md5sum'))
         await container.system.startAsterisk()
-        return { ...container, ...node }
+        return { ...container, ...node, saveVolume }
       }
 
-      const pods: Awaited<ReturnType<typeof startPod>>[] = []
-      while (pods.length < deployment.spec.replicas) pods.push(await startPod())
+      const scaleUp = () =>
+        Promise.all(
+          Array.from({ length: statefulSet.spec.replicas }, (_, ordinal) => startPod(ordinal)),
+        )
+
+      let pods = await scaleUp()
       for (const pod of pods) {
         await expect.poll(() => pod.exec('check --others 2')).toMatch(/all agree$/)
       }
@@ -203,25 +247,28 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('the container mani
       await expect.poll(() => pods[1]!.exec('get Custom:night')).toBe('INUSE')
       await pods[1]!.exec('mwi set 100@default 2 1')
 
-      for (let update = 1; update <= updateCount; update += 1) {
-        for (const old of pods.slice()) {
-          pods.push(await startPod())
-          await old.system.killAsterisk()
-          await old.terminate()
-          await old.remove()
-          pods.shift()
-        }
+      const expectValues = async (message: string): Promise<void> => {
         for (const pod of pods) {
-          expect(
-            [await pod.exec('get Custom:night'), await pod.exec('mwi get 100@default')],
-            `update ${update}`,
-          ).toEqual(['INUSE', '2 new, 1 old'])
-          await expect.poll(() => pod.system.device('Custom:night')).toBe('INUSE')
-          await expect
-            .poll(() => pod.exec('check --others 2'), { message: `update ${update}` })
-            .toMatch(/all agree$/)
+          const values = [await pod.exec('get Custom:night'), await pod.exec('mwi get 100@default')]
+          expect(values, message).toEqual(['INUSE', '2 new, 1 old'])
+          await expect.poll(() => pod.system.device('Custom:night'), { message }).toBe('INUSE')
+          await expect.poll(() => pod.exec('check --others 2'), { message }).toMatch(/all agree$/)
         }
       }
+
+      for (let update = 1; update <= updateCount; update += 1) {
+        for (const [ordinal, old] of pods.entries()) {
+          await old.system.killAsterisk()
+          await removeAll([old])
+          pods[ordinal] = await startPod(ordinal)
+        }
+        await expectValues(`update ${update}`)
+      }
+
+      for (const pod of pods) await pod.system.killAsterisk()
+      await removeAll(pods)
+      pods = await scaleUp()
+      await expectValues('after scaling to zero')
     },
   )
 

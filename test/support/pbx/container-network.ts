@@ -2,10 +2,10 @@
  * Imitates a container engine with namespaces: a network with a DNS server, and a fresh system for
  * each container.
  */
-import { spawn } from 'node:child_process'
+import { execFileSync, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
-import { mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { ip, Lan, type Lifetime } from '../lan.ts'
@@ -17,12 +17,14 @@ import { startPbxServers, type PbxTemplate, type PbxServer } from './server.ts'
  * name only with the search domain, unless it imitates Docker, which also resolves the bare name.
  */
 const nameServerScript = `const packet = require('dns-packet')
-const socket = dgram.createSocket('udp4').on('message', (data, { address, port }) => {
+const socket = dgram.createSocket('udp6').on('message', (data, { address, port }) => {
   const { id, questions } = packet.decode(data)
   const [{ name, type }] = questions
   const key = name.endsWith('.svc.test') ? name.slice(0, -9) : process.argv[2] === 'Docker' && name
   const found = JSON.parse(fs.readFileSync(process.argv[1]))[key] ?? []
-  const answers = type === 'A' ? found.map((data) => ({ name, type, ttl: 0, data })) : []
+  const answers = found
+    .filter((data) => type === (net.isIPv6(data) ? 'AAAA' : 'A'))
+    .map((data) => ({ name, type, ttl: 0, data }))
   const flags = packet.AUTHORITATIVE_ANSWER | packet.RECURSION_AVAILABLE | (found.length > 0 ? 0 : 3)
   socket.send(packet.encode({ id, type: 'response', flags, questions, answers }), port, address)
 })
@@ -45,6 +47,7 @@ export interface Container {
 }
 
 export class ContainerNetwork {
+  readonly #volumes = mkdtempSync(join(tmpdir(), 'lampfield-volumes-'))
   readonly #freeHosts: string[]
   readonly #addressesByName: Record<string, string[]> = {}
   readonly #namesFile = join(mkdtempSync(join(tmpdir(), 'lampfield-names-')), 'names.json')
@@ -55,8 +58,10 @@ export class ContainerNetwork {
     readonly lifetime: Lifetime,
     capacity: number,
     engine: 'Docker' | 'Kubernetes' = 'Kubernetes',
+    readonly family: 'IPv4' | 'IPv6' = 'IPv4',
   ) {
     const [host, ...others] = new Lan(lifetime, 1 + capacity).hosts
+    if (family === 'IPv6') ip(`-n ${host} address add ${this.#addressOf(1)}/64 dev eth0 nodad`)
     this.#freeHosts = others
     this.#writeNamesFile()
     const server = spawn(
@@ -70,6 +75,7 @@ export class ContainerNetwork {
     lifetime.onTestFinished(() => {
       server.kill('SIGKILL')
       rmSync(join(this.#namesFile, '..'), { recursive: true })
+      rmSync(this.#volumes, { recursive: true })
     })
   }
 
@@ -78,12 +84,13 @@ export class ContainerNetwork {
    */
   async create(name: string, template: PbxTemplate, hasAsterisk: boolean): Promise<Container> {
     const [host, number] = [this.#freeHosts.shift()!, (this.#count += 1)]
-    const address = `10.77.0.${10 + (number % 240)}`
+    const address = this.#addressOf(10 + (number % 240))
     ip(`-n ${host} address flush dev eth0`)
     ip(
       `-n ${host} link set eth0 address 06:${randomBytes(5).toString('hex').match(/../g)!.join(':')}`,
     )
-    ip(`-n ${host} address add ${address}/24 dev eth0`)
+    const suffix = this.family === 'IPv6' ? '/64 nodad' : '/24'
+    ip(`-n ${host} address add ${address}${suffix} dev eth0`)
     const cleanups: (() => void | Promise<void>)[] = []
     const [system] = await startPbxServers(
       { onTestFinished: (end) => void cleanups.push(end) },
@@ -92,7 +99,7 @@ export class ContainerNetwork {
       false,
     )
     await system!.run(
-      `hostname ${name}-${number}; rm -f /etc/resolv.conf; printf 'nameserver 10.77.0.1\\nsearch svc.test\\n' >/etc/resolv.conf`,
+      `hostname ${name}-${number}; rm -f /etc/resolv.conf; printf 'nameserver ${this.#addressOf(1)}\\nsearch svc.test\\n' >/etc/resolv.conf`,
     )
     const end = async (): Promise<void> => {
       for (const each of cleanups.splice(0)) await each()
@@ -108,6 +115,25 @@ export class ContainerNetwork {
       this.#freeHosts.push(host)
     }
     return { system: system!, address, remove }
+  }
+
+  /**
+   * Gives a container the files of a named volume. Returns the function that saves them again, which
+   * must be called before the container is removed.
+   */
+  attachVolume({ system }: Container, name: string, path: string): () => void {
+    const volume = join(this.#volumes, name)
+    const mountPoint = `/proc/${system.pid}/root${path}`
+    if (existsSync(volume)) execFileSync('cp', ['-aT', volume, mountPoint])
+
+    return () => {
+      rmSync(volume, { recursive: true, force: true })
+      execFileSync('cp', ['-aT', mountPoint, volume])
+    }
+  }
+
+  #addressOf(number: number): string {
+    return this.family === 'IPv6' ? `fd77::${number}` : `10.77.0.${number}`
   }
 
   #writeNamesFile(): void {
@@ -139,11 +165,8 @@ export function startProcess(
     ([name, value]) => `'${name}=${value}'`,
   )
   const lampfield = `setpriv --reuid ${user.uid} --regid ${user.gid} --groups ${group} env ${variables.join(' ')} lampfield`
-  const child = system.spawn([
-    'sh',
-    '-c',
-    `echo $$ >/run/pid; exec ${lampfield} ${args.join(' ')} 2>&1`,
-  ])
+  // The root file system may be read-only, so the process ID is the first line of the output.
+  const child = system.spawn(['sh', '-c', `echo $$; exec ${lampfield} ${args.join(' ')} 2>&1`])
   let log = ''
   child.stdout!.on('data', (chunk) => (log += chunk))
   const exit = once(child, 'exit')
@@ -152,7 +175,7 @@ export function startProcess(
     /** Runs a CLI command and returns its output, followed by `exit N` if it fails. */
     exec: (command: string) => system.run(`${lampfield} ${command} 2>&1 || echo "exit $?"`),
     async terminate(): Promise<void> {
-      await system.run('kill $(cat /run/pid)')
+      await system.run(`kill ${Number.parseInt(log, 10)}`)
       await exit
     },
   }
