@@ -8,7 +8,7 @@ import type { Telemetry } from '../telemetry.ts'
 import { hostOf } from './address.ts'
 import { limits } from './limits.ts'
 import type { ConnectFailure } from './network.ts'
-import { probePort, type PortProbeResult } from './port-probe.ts'
+import { probePort } from './port-probe.ts'
 
 /** Limits the memory and the warnings on a network with many nodes of other clusters. */
 const maxRememberedHosts = 100
@@ -55,13 +55,14 @@ export class HandshakeDiagnosis {
     const check = { host: hostOf(address) }
     this.#pendingChecks.add(check)
 
+    const ended = new AbortController()
     const timer = setTimeout(() => {
-      this.#pendingChecks.delete(check)
-      this.#run(address, () => this.#checkForMissingKey(address, responseTimeoutMs))
+      this.#run(address, () => this.#checkForMissingKey(address, responseTimeoutMs, ended.signal))
     }, responseTimeoutMs)
 
     return () => {
       clearTimeout(timer)
+      ended.abort()
       this.#pendingChecks.delete(check)
     }
   }
@@ -76,13 +77,13 @@ export class HandshakeDiagnosis {
     const holdMs = closedAfterMs + limits.responseTimeoutMs(0) / 2
 
     this.#run(address, async () => {
-      const [result, hasNoKey] = await Promise.all([
-        probePort(address, responseTimeoutMs, holdMs, signal),
-        this.#hasNoKey(address, responseTimeoutMs, holdMs),
-      ])
+      const result = await probePort(address, responseTimeoutMs, holdMs, signal)
+      if (result === 'closed') onFailure({ kind: 'no-node', host })
+      if (result !== 'open') return
+
+      const hasNoKey = await this.#answersWithoutKey(address, responseTimeoutMs)
       if (hasNoKey) this.#reportMissingKey(host)
-      else if (result === 'open') this.#reportDifferentKey(host)
-      else if (result === 'closed') onFailure({ kind: 'no-node', host })
+      else if (!signal.aborted) this.#reportDifferentKey(host)
     })
   }
 
@@ -97,18 +98,34 @@ export class HandshakeDiagnosis {
     this.options.telemetry.runInBackground('the diagnosis of a handshake', diagnosis)
   }
 
-  async #checkForMissingKey(address: string, responseTimeoutMs: number): Promise<void> {
-    const hasNoKey = await this.#hasNoKey(address, responseTimeoutMs, responseTimeoutMs)
-    if (hasNoKey) this.#reportMissingKey(hostOf(address))
+  /**
+   * Sends the empty message first, because a slow node with this node's key would log the header as
+   * a wrong key. A busy node closes late, so the probe waits for as long as the key check does.
+   */
+  async #checkForMissingKey(
+    address: string,
+    responseTimeoutMs: number,
+    checkEnded: AbortSignal,
+  ): Promise<void> {
+    const result = await probePort(
+      address,
+      responseTimeoutMs,
+      limits.exchangeTimeoutMs,
+      checkEnded,
+      { message: emptyMessage },
+    )
+    if (result === 'closed' && (await this.#answersWithoutKey(address, responseTimeoutMs))) {
+      this.#reportMissingKey(hostOf(address))
+    }
   }
 
-  /** The header alone would be proof, but a slow node with this node's key would log it as wrong. */
-  async #hasNoKey(address: string, responseTimeoutMs: number, holdMs: number): Promise<boolean> {
-    const probe = (message: string): Promise<PortProbeResult> =>
-      probePort(address, responseTimeoutMs, holdMs, this.options.signal, { message })
-
-    if ((await probe(emptyMessage)) !== 'closed') return false
-    return (await probe(multistreamHeader)) === 'answered'
+  /** Every node reacts to the header: one with a key closes, and one without a key answers. */
+  async #answersWithoutKey(address: string, responseTimeoutMs: number): Promise<boolean> {
+    const { signal } = this.options
+    const result = await probePort(address, responseTimeoutMs, limits.exchangeTimeoutMs, signal, {
+      message: multistreamHeader,
+    })
+    return result === 'answered'
   }
 
   #reportMissingKey(host: string): void {
