@@ -6,12 +6,20 @@
 import { existsSync, mkdtempSync, rmSync } from 'node:fs'
 import { homedir, tmpdir, userInfo } from 'node:os'
 import { join } from 'node:path'
+import { defaultKeyFileName, readDefaultKeys } from '../../src/cluster/network/default-key.ts'
 
 /** Returns the environment for a child that must not see the settings of whoever runs the tests. */
 export const bareEnv = (): NodeJS.ProcessEnv => ({
   PATH: process.env['PATH'],
   HOME: process.env['HOME'],
 })
+
+/** Returns the path of the run's default key, for an earlier release that does not look there. */
+export function sharedKeyFile(): string {
+  const file = join(homedir(), defaultKeyFileName)
+  readDefaultKeys(file)
+  return file
+}
 
 /** Vitest's global setup. Its workers inherit the environment. */
 export function setup(): () => void {
@@ -27,7 +35,7 @@ export function setup(): () => void {
   const home = mkdtempSync(join(tmpdir(), 'lampfield-home-'))
   for (const name of ['TEST_HOME', 'HOME', 'USERPROFILE']) process.env[name] = home
 
-  const realKeyFile = join(userInfo().homedir, '.lampfield.key')
+  const realKeyFile = join(userInfo().homedir, defaultKeyFileName)
   const hadRealKey = existsSync(realKeyFile)
   return () => {
     rmSync(home, { recursive: true })

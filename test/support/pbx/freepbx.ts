@@ -82,6 +82,10 @@ export async function installPackage(server: PbxServer, file: string): Promise<v
     `rm /usr/local/bin/lampfield; DEBIAN_FRONTEND=noninteractive apt install -y /srv/${file} </dev/null`,
   )
   await server.write('/usr/local/bin/systemctl', systemctlScript)
+  // Give the service the key that all test servers share.
+  await server.run(
+    'install -D -o lampfield -m 600 ~/.lampfield.key /var/lib/lampfield/.lampfield.key',
+  )
   await server.run('systemctl start')
 }
 
