@@ -43,10 +43,12 @@ export function findDuplicatePhonesWarning(
 ): string | undefined {
   // Exclude the trunks: `PJSIP/pbx1` exists on all other servers, and would look like a duplicate.
   const trunks = new Set(members.map(({ name }) => trunkEndpointOf(name)))
+  const listedTrunks = new Set(members.flatMap(({ facts }) => facts?.['trunks']?.split('\n') ?? []))
   const serversByPhone = new Map<string, string[]>()
   for (const entry of entries) {
     const { key, name } = entry
-    if (isReachablePhone(entry) && !trunks.has(key.slice(key.indexOf('/') + 1))) {
+    const isTrunk = listedTrunks.has(key) || trunks.has(key.slice(key.indexOf('/') + 1))
+    if (isReachablePhone(entry) && !isTrunk) {
       serversByPhone.set(key, [...(serversByPhone.get(key) ?? []), name])
     }
   }
@@ -64,6 +66,6 @@ export function findDuplicatePhonesWarning(
     duplicates.length > maxNamesShown ? ` and ${duplicates.length - maxNamesShown} more` : ''
   return (
     `${names.join(', ')}${moreSuffix} can be reached on several servers (${serverList}). If these are different phones, each server shows the calls ` +
-    'and messages of the other: give them different numbers. If they are trunks, add them to devices_local (on FreePBX, begin their names with a letter).'
+    'and messages of the other: give them different numbers. If they are trunks, run "lampfield asterisk setup", or list them with the trunk setting.'
   )
 }

@@ -66,6 +66,13 @@ export function parseShortName(text: string): string {
   return text
 }
 
+export function parseDeviceName(text: string): string {
+  if (nameErrorMessage(text) !== undefined || !/^[^/]+\/./.test(text)) {
+    throw invalidArgument(`"${text.slice(0, 64)}" is not a device such as PJSIP/provider`)
+  }
+  return text
+}
+
 export function parsePattern(text: string): string {
   const errorMessage = nameErrorMessage(text)
   if (errorMessage !== undefined) {

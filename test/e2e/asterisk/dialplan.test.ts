@@ -152,24 +152,34 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       await until(() => !callee.isRinging)
     })
 
-    test('the setup prints the line that keeps the hint of a queue local', async () => {
-      const freeAgents = (): Promise<string> => a.manager.get('EXTENSION_STATE(401@users)')
+    test('each server shows its own queue, although both have the same name', async () => {
+      const freeAgents = (server: PbxServer): Promise<string> =>
+        server.manager.get('EXTENSION_STATE(401@users)')
       await a.console('queue add member PJSIP/100 to sales')
       await b.console('queue add member PJSIP/103 to sales')
-      await expect.poll(freeAgents).toBe('NOT_INUSE')
       await b.console('queue pause member PJSIP/103 queue sales')
-      await expect.poll(freeAgents).toBe('INUSE')
+
+      // States arrive in order, so the state of the queue would be there before this one.
+      await b.console('devstate change Custom:later INUSE')
+      await expect.poll(() => a.device('Custom:later')).toBe('INUSE')
+      await expect.poll(() => freeAgents(b)).toBe('INUSE')
+      expect(await freeAgents(a)).toBe('NOT_INUSE')
+    })
+
+    test('the setup lists the trunks, and prints the line that keeps a parking slot local', async () => {
+      expect(await b.run('grep -o "^trunk = [^ ]*" /etc/lampfield/lampfield.conf')).toBe(
+        'trunk = PJSIP/pbx1',
+      )
 
       const [, hints, line] = /note: These hints .*?: (.*)\. To .*"(.*)"/.exec(outputs[0]!) ?? []
-      expect(hints).toBe('401@users (Queue:sales_avail), 701@users (park:701@parkedcalls)')
-      expect(line).toBe('devices_local = ^Custom:door|^Queue:(?!.+_pause_)|^park:')
+      expect(hints).toBe('701@users (park:701@parkedcalls)')
+      expect(line).toBe('devices_local = ^Custom:door|^park:')
       expect(await a.run('lampfield asterisk status')).not.toContain('problem')
 
       await a.run(
         `sed -i 's/^devices_local.*/${line}/' /etc/lampfield/lampfield.conf; systemctl restart`,
       )
       await untilConnected()
-      await expect.poll(freeAgents).toBe('NOT_INUSE')
       expect(await a.run('lampfield asterisk setup --dry-run 2>&1')).not.toContain('These hints')
     })
 

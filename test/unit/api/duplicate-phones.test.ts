@@ -44,6 +44,13 @@ describe('the note about duplicate extensions', () => {
     ).toBeUndefined()
   })
 
+  test('ignores the devices that the servers list as their trunks', () => {
+    const names = ['pbx1', 'pbx2']
+    const entries = names.map((name) => entry(name, 'PJSIP/provider', 'NOT_INUSE'))
+    const members = names.map((name) => ({ name, facts: { trunks: 'IAX2/lyon\nPJSIP/provider' } }))
+    expect(findDuplicatePhonesWarning(entries, members)).toBeUndefined()
+  })
+
   test('ignores the trunks of two servers to a third', () => {
     const entries = ['pbx1', 'pbx2'].flatMap((name) => [
       entry(name, 'PJSIP/pbx3', 'NOT_INUSE'),

@@ -3,21 +3,11 @@
  * code and the trunk that it needs to reach another server, and whether the generated pickup
  * dialplan would override the administrator's own extensions.
  */
-import {
-  sectionsOfType,
-  findVariable,
-  variablesIn,
-  type Section,
-} from '../inspect/asterisk-conf.ts'
+import { findVariable, type Section } from '../inspect/asterisk-conf.ts'
 import { DialplanConf, matchesLongerThan, type DialplanStep } from '../inspect/dialplan-conf.ts'
 import type { PickupFeature } from '../inspect/freepbx.ts'
 import type { Pbx } from '../inspect/pbx.ts'
-
-interface Trunk {
-  readonly driver: string
-  /** The trunk's configuration section that is used for outgoing calls. */
-  readonly section: Section
-}
+import { findFreepbxTrunks } from '../inspect/trunks.ts'
 
 /**
  * Returns notes for the administrator if call pickup will not work across servers. Pickup needs a
@@ -31,7 +21,7 @@ export function checkPickup(pbx: Pbx, pickup: PickupFeature | undefined): string
     ]
   }
 
-  const internalTrunks = findTrunks(pbx).filter(({ section }) => isInternal(section))
+  const internalTrunks = findFreepbxTrunks(pbx).filter(({ section }) => isInternal(section))
   const incomingSection = pbx.readConf('iax.conf').sections.filter(isIncoming).find(isInternal)
   if (incomingSection !== undefined && !internalTrunks.some(({ driver }) => driver === 'IAX2')) {
     return [
@@ -84,24 +74,3 @@ const isIncoming = (section: Section): boolean => findVariable(section, 'type')?
 
 const isInternal = (section: Section): boolean =>
   findVariable(section, 'context')?.value === 'from-internal'
-
-/**
- * Lists FreePBX's trunks from the dialplan's global variables. For example, `OUT_3` is either
- * `IAX2/paris`, or `PJSIP` with `@paris` in `OUT_3_SUFFIX`.
- */
-function findTrunks(pbx: Pbx): Trunk[] {
-  const variables = variablesIn(pbx.readConf('extensions.conf'), 'globals')
-  const globals = new Map(variables.map(({ name, value }) => [name, value]))
-  const sectionsByDriver = new Map([
-    ['PJSIP', sectionsOfType(pbx.readConf('pjsip.conf'), 'endpoint')],
-    ['IAX2', pbx.readConf('iax.conf').sections],
-    ['SIP', pbx.readConf('sip.conf').sections],
-  ])
-
-  return [...globals].flatMap(([key, value]) => {
-    if (!/^out_\d+$/.test(key)) return []
-    const [driver = '', peer = globals.get(`${key}_suffix`)?.slice(1)] = value.split('/')
-    const section = sectionsByDriver.get(driver)?.find(({ name }) => name === peer)
-    return section === undefined ? [] : [{ driver, section }]
-  })
-}

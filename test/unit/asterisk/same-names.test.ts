@@ -1,0 +1,60 @@
+/** Queues and trunks that have the same name on several servers. */
+import { expect, test } from 'vitest'
+import { VirtualSite } from '../../support/bridge/virtual-site.ts'
+import { startVirtualCluster } from '../../support/virtual-cluster.ts'
+
+const freeAgents = 'Queue:sales_avail'
+const trunk = 'PJSIP/provider'
+
+/** The first two servers have the queue and the trunk. The third only watches them. */
+async function startSites() {
+  const [cluster, ...servers] = await startVirtualCluster(3)
+  for (const server of servers) await server.stop()
+
+  const a = new VirtualSite(servers[0], { trunk: [trunk] })
+  const b = new VirtualSite(servers[1], { trunk: [trunk] })
+  const watcher = new VirtualSite(servers[2])
+  a.asterisk.ownStates.set(freeAgents, 'NOT_INUSE').set(trunk, 'UNAVAILABLE')
+  b.asterisk.ownStates.set(freeAgents, 'INUSE').set(trunk, 'NOT_INUSE')
+  for (const site of [a, b, watcher]) {
+    await site.asterisk.start()
+    await site.startNode()
+  }
+  await cluster.pass(10_000)
+  return { cluster, a, b, watcher }
+}
+
+test('each server shows its own queue and trunk, and a server without them can watch', async () => {
+  const { cluster, a, b, watcher } = await startSites()
+  b.asterisk.set('queue:sales', 'RINGING')
+  await cluster.pass(1000)
+
+  const shownBy = ({ asterisk }: VirtualSite): string[] =>
+    [freeAgents, 'queue:sales', trunk].map((device) => asterisk.device(device))
+  expect(shownBy(a)).toEqual(['NOT_INUSE', 'INVALID', 'UNAVAILABLE'])
+  expect(shownBy(b)).toEqual(['INUSE', 'RINGING', 'NOT_INUSE'])
+  expect(shownBy(watcher)).toEqual(['INUSE', 'RINGING', 'NOT_INUSE'])
+})
+
+test("a restart does not show the other server's queue, even for a moment", async () => {
+  const { cluster, a, watcher } = await startSites()
+  for (const site of [a, watcher]) {
+    site.asterisk.kill()
+    await site.asterisk.start(1000)
+    await cluster.pass(10_000)
+    site.killNode()
+    await site.startNode()
+    await cluster.pass(10_000)
+  }
+
+  expect(a.asterisk.receivedStates).not.toContain(`${freeAgents} INUSE`)
+  expect(watcher.asterisk.device(freeAgents)).toBe('INUSE')
+})
+
+test('a server stops watching a queue when it gets one of that name', async () => {
+  const { cluster, watcher } = await startSites()
+  watcher.asterisk.set(freeAgents, 'NOT_INUSE')
+  await cluster.pass(1000)
+
+  expect(watcher.asterisk.device(freeAgents)).toBe('NOT_INUSE')
+})
