@@ -6,6 +6,9 @@
  * The histories check invariant 11: a shared switch or mailbox changes only when a user or an
  * application changed it. `bridge-alarm.ts` checks the alarm for an Asterisk that cannot report.
  *
+ * In every fourth history, the second server is a warm spare of the first, and some servers have a
+ * queue of the same name.
+ *
  * Usage: `npm run simulate:bridge -- [histories] [first seed] [--verbose] [--hash] [--trace]`
  */
 import assert from 'node:assert/strict'
@@ -28,6 +31,11 @@ const mailboxes = ['100@default', '101@default']
 const userKeys = ['DND/104', 'CF/104']
 /** A device that applications set through the node, on any server. */
 const doorDevice = 'Custom:door'
+/** The device of a queue that several servers have. Each of them must show its own state. */
+const queueDevice = 'Queue:sales_avail'
+
+/** The longest time that a spare needs to learn whether Asterisk runs on its main server. */
+const maxRoleChangeMs = 10_000
 
 /** The longest time that a change needs from Asterisk to its node, if neither is disturbed. */
 const maxArrivalMs = 500
@@ -58,6 +66,8 @@ interface UserChange {
   hasEntry: boolean
   /** Whether Asterisk could not send the report of the change. */
   readonly isReportLost: boolean
+  /** Whether the change was made in the Asterisk of a spare, and so need not count. */
+  isDoubtful: boolean
   /** Whether the servers have since agreed without the change. See `#findHiddenChanges`. */
   readonly isHidden?: true
 }
@@ -76,7 +86,7 @@ interface BridgeOptions extends HistoryOptions {
 class BridgeHistory extends RandomHistory {
   declare readonly options: BridgeOptions
   readonly #sites: VirtualSite[] = []
-  readonly #isStorageShared = this.chance(0.2)
+  readonly #isStorageShared: boolean
   /** The changes made since all servers last agreed. */
   #changes: UserChange[] = []
   /**
@@ -99,6 +109,24 @@ class BridgeHistory extends RandomHistory {
   /** For each site, the time until which reports that Asterisk could not send may be missing. */
   readonly #reportsMissingUntil = new Map<VirtualSite, number>()
   readonly #violations: string[] = []
+  readonly #hasSpare: boolean
+  /** Since when the spare has been able to see that Asterisk runs on the main server. */
+  #mainSeenSince: number | undefined
+  #isPartitioned = false
+
+  constructor(seed: number, options: BridgeOptions) {
+    super(seed, options)
+    this.#hasSpare = seed % 4 === 3
+    this.#isStorageShared = !this.#hasSpare && this.chance(0.2)
+  }
+
+  get #spare(): VirtualSite | undefined {
+    return this.#hasSpare ? this.#sites[1] : undefined
+  }
+
+  get #isSpareSurelyPassive(): boolean {
+    return this.now - (this.#mainSeenSince ?? this.now) > maxRoleChangeMs
+  }
 
   async run(): Promise<void> {
     await this.#createSites()
@@ -112,6 +140,7 @@ class BridgeHistory extends RandomHistory {
       }
     }
     await this.#healAndCheck()
+    if (this.#spare !== undefined) await this.#takeOver(this.#spare)
     this.#assertNoErrors()
   }
 
@@ -131,6 +160,8 @@ class BridgeHistory extends RandomHistory {
           mailboxStorage,
           follow: ['dnd', 'forwarding'],
           credentials: { username: 'node', password: 'secret' },
+          ...(this.#hasSpare &&
+            this.#sites.length === 1 && { copyOf: this.#sites[0]!.server.name }),
         },
         { version, spool, lifetimeSeconds },
       )
@@ -143,6 +174,7 @@ class BridgeHistory extends RandomHistory {
       }
       for (const mailbox of mailboxes) asterisk.spool.set(mailbox, { new: 0, old: 0 })
       asterisk.ownStates.set(switches[0]!, this.pick(['INUSE', 'NOT_INUSE']))
+      if (this.#hasSpare && this.chance(0.7)) asterisk.ownStates.set(queueDevice, 'NOT_INUSE')
       const poll = (): void => {
         if (asterisk.isBooted) asterisk.poll()
         this.clock.after(10_000, poll)
@@ -155,6 +187,42 @@ class BridgeHistory extends RandomHistory {
         if (problem !== undefined) this.#recordViolation(site, `${problem} at ${this.now} ms`, 21)
       })
     }
+    if (!this.#hasSpare) return
+
+    // A copy has only keys that the main server has, so give that server all of them.
+    const { asterisk } = this.#sites[0]!
+    asterisk.ownStates.set(switches[1]!, 'INUSE')
+    asterisk.setSwitch('dnd', '104', 'YES')
+    asterisk.setSwitch('forwarding', '104', '0301')
+    every(this.clock, 500, () => this.#watchMainServer())
+  }
+
+  #watchMainServer(): void {
+    const [main, spare] = this.#sites as [VirtualSite, VirtualSite]
+    const isUndisturbed = ({ bridge, isStalled }: VirtualSite): boolean =>
+      bridge !== undefined && !isStalled
+    const isSeen =
+      [main, spare].every(isUndisturbed) &&
+      !this.#isPartitioned &&
+      main.bridge!.status().connected &&
+      spare.node
+        .members()
+        .some(({ name, status }) => name === main.server.name && status === 'alive')
+    this.#mainSeenSince = isSeen ? (this.#mainSeenSince ?? this.now) : undefined
+  }
+
+  /** Stops Asterisk on the main server, after which a toggle on the spare must count everywhere. */
+  async #takeOver(spare: VirtualSite): Promise<void> {
+    this.log('the spare takes over')
+    this.#killAsterisk(this.#sites[0]!)
+    await this.#passWithChecks(maxRoleChangeMs)
+
+    const device = switches[1]!
+    const state = spare.asterisk.device(device) === 'INUSE' ? 'NOT_INUSE' : 'INUSE'
+    this.#recordChange(spare, device, state).isDoubtful = false
+    spare.asterisk.set(device, state)
+    await this.#passWithChecks(maxArrivalMs)
+    await this.#healAndCheck()
   }
 
   async #runRandomStep(site: VirtualSite): Promise<void> {
@@ -203,8 +271,8 @@ class BridgeHistory extends RandomHistory {
         () => (this.#killAsterisk(site), site.killNode({ power: true })),
       ],
       [bridge === undefined, 6, 'the node starts', () => this.#startNode(site)],
-      [true, 0.5, 'the server is cut off', () => this.hub.partition([site.server.name])],
-      [true, 0.5, 'the network is mended', () => this.hub.heal()],
+      [true, 0.5, 'the server is cut off', () => this.#cutOff(site)],
+      [true, 0.5, 'the network is mended', () => this.#healNetwork()],
     ]
     const possible = steps.filter(([isPossible]) => isPossible)
     let remainingWeight = this.random() * possible.reduce((sum, [, weight]) => sum + weight, 0)
@@ -293,7 +361,9 @@ class BridgeHistory extends RandomHistory {
     // Skip mailboxes on shared storage, where Asterisk's next poll would overwrite the
     // application's value.
     if (mailboxes.includes(key) && this.#isStorageShared) return
-    this.#recordChange(site, key, switches.includes(key) ? state : '0/0').isReceived = true
+    const change = this.#recordChange(site, key, switches.includes(key) ? state : '0/0')
+    change.isReceived = true
+    change.isDoubtful = false
     void (switches.includes(key)
       ? node.set('device_state', key, state)
       : node.set('mwi', key, { newMessages: 0, oldMessages: 0 }))
@@ -311,6 +381,9 @@ class BridgeHistory extends RandomHistory {
       this.#phoneStates.get(site)?.add(`${phone} ${state}`)
       site.asterisk.set(phone, state)
     }
+    if (site.asterisk.ownStates.has(queueDevice)) {
+      site.asterisk.set(queueDevice, this.pick(['INUSE', 'NOT_INUSE']))
+    }
   }
 
   #phoneOf(site: VirtualSite, number: number): string {
@@ -326,6 +399,7 @@ class BridgeHistory extends RandomHistory {
       atMs: this.now,
       isReceived,
       hasEntry: false,
+      isDoubtful: site === this.#spare,
       isReportLost: this.#sendFaults.has(site),
     }
     this.log(site.server.name, `  ${key} = ${value}`)
@@ -347,6 +421,16 @@ class BridgeHistory extends RandomHistory {
   }
 
   // Faults
+
+  #cutOff(site: VirtualSite): void {
+    this.#isPartitioned = true
+    this.hub.partition([site.server.name])
+  }
+
+  #healNetwork(): void {
+    this.#isPartitioned = false
+    this.hub.heal()
+  }
 
   /**
    * Makes Asterisk discard its reports and refreshes for a while, as a closed firewall does. A start
@@ -427,7 +511,10 @@ class BridgeHistory extends RandomHistory {
       site,
       new Set(Array.from(site.asterisk.ownStates, ([device, state]) => `${device} ${state}`)),
     )
-    await site.startNode((node) => this.#watchEntries(site, node))
+    await site.startNode((node) => {
+      this.#watchEntries(site, node)
+      if (this.#hasSpare) node.introduce(() => site.bridge?.memberMetadata() ?? {})
+    })
   }
 
   // Checks
@@ -460,9 +547,8 @@ class BridgeHistory extends RandomHistory {
         return
       }
       const name = `${entity} ${key} ${text} ${time}`
-      if (key === doorDevice || /^Custom:(DND|CF)/.test(key) || this.#checkedEntries.has(name)) {
-        return
-      }
+      const isCombined = key === doorDevice || key === queueDevice || /^Custom:(DND|CF)/.test(key)
+      if (isCombined || this.#checkedEntries.has(name)) return
       this.#checkedEntries.add(name)
       this.log(site.server.name, `  publishes ${key} = ${text} at ${time}`)
       // Entries with time 0 are a server's initial values at installation, which never override a
@@ -483,7 +569,16 @@ class BridgeHistory extends RandomHistory {
       )
       if (change === undefined) {
         this.#recordViolation(site, `sets ${key} to ${text}, and no person or program did`)
-      } else change.hasEntry = true
+        return
+      }
+      change.hasEntry = true
+
+      const mayBeFromProgram = changes.some(
+        (each) => each.site === site && each.value === text && !each.isDoubtful,
+      )
+      if (site === this.#spare && this.#isSpareSurelyPassive && !mayBeFromProgram) {
+        this.#recordViolation(site, `sets ${key} to ${text}, although its main server runs`)
+      }
     })
   }
 
@@ -493,7 +588,7 @@ class BridgeHistory extends RandomHistory {
    */
   async #healAndCheck(): Promise<void> {
     this.log('everything is mended')
-    this.hub.heal()
+    this.#healNetwork()
     for (const site of this.#sites) {
       site.asterisk.isOverloaded = false
       this.#sendFaults.get(site)?.()
@@ -576,6 +671,13 @@ class BridgeHistory extends RandomHistory {
           asterisk.device(device).replace('INVALID', 'UNKNOWN'),
           state,
         ]),
+        [
+          queueDevice,
+          asterisk.device(queueDevice),
+          asterisk.ownStates.get(queueDevice) ??
+            first.get('device_state', queueDevice) ??
+            'INVALID',
+        ],
         ...mailboxes.map((mailbox) => [
           mailbox,
           formatCounts(asterisk.mailboxes.get(mailbox)),
@@ -623,7 +725,8 @@ class BridgeHistory extends RandomHistory {
       changes.length === 1 &&
       !last.isHidden &&
       (mailboxes.includes(key) || !this.#restartedSites.has(last.site))
-    return areInOrder || isFound ? [last.value] : [agreed, ...changes.map(({ value }) => value)]
+    const isCertain = (areInOrder || isFound) && !changes.some(({ isDoubtful }) => isDoubtful)
+    return isCertain ? [last.value] : [agreed, ...changes.map(({ value }) => value)]
   }
 
   /**
