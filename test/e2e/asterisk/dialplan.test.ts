@@ -167,9 +167,9 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
     })
 
     test('the setup lists the trunks, and prints the line that keeps a parking slot local', async () => {
-      expect(await b.run('grep -o "^trunk = [^ ]*" /etc/lampfield/lampfield.conf')).toBe(
-        'trunk = PJSIP/pbx1',
-      )
+      const conf = await b.run('cat /etc/lampfield/lampfield.conf')
+      expect(conf).toContain('trunk = PJSIP/pbx1 ')
+      expect(conf).not.toMatch(/trunk = PJSIP\/(lampfield|10\d)/)
 
       const [, hints, line] = /note: These hints .*?: (.*)\. To .*"(.*)"/.exec(outputs[0]!) ?? []
       expect(hints).toBe('701@users (park:701@parkedcalls)')

@@ -507,6 +507,7 @@ class BridgeHistory extends RandomHistory {
 
   async #startNode(site: VirtualSite): Promise<void> {
     this.#sendFaults.get(site)?.()
+    if (site === this.#sites[0] || site === this.#spare) this.#mainSeenSince = undefined
     this.#phoneStates.set(
       site,
       new Set(Array.from(site.asterisk.ownStates, ([device, state]) => `${device} ${state}`)),
