@@ -239,11 +239,12 @@ systemctl start lampfield; lampfield db put desk 1 real; lampfield db put desk 2
       const invitation = await production.run('lampfield invite')
 
       const joinEmptyScript = example('backup.md', 'lampfield join')
-      await testSystem.run(`{ ${joinEmptyScript} } <<<'${invitation}'; systemctl start lampfield`)
+      await testSystem.run(`{ ${joinEmptyScript} } <<<'${invitation}'
+systemctl stop lampfield; systemctl start lampfield`)
       await testSystem.untilValuesAre({ 'desk/1': 'real', 'desk/2': 'real' })
 
       await testSystem.run(`systemctl stop lampfield; cd /var/lib/lampfield
-rm -r store; mv store.* store; systemctl start lampfield`)
+rm -r store; mv before-join-*/store store; systemctl start lampfield`)
       await production.untilValuesAre({ 'desk/2': 'real' })
     },
   )

@@ -16,12 +16,12 @@ import {
 } from 'node:fs'
 import { homedir } from 'node:os'
 import { join } from 'node:path'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, type TestContext } from 'vitest'
 import { readClusterKeys } from '../../../src/daemon/configuration/cluster-key.ts'
 import { readConfiguration } from '../../../src/daemon/configuration/configuration.ts'
 import { encodeInvitation } from '../../../src/setup/join/invitation.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
-import { cli, startNode } from '../../support/cli.ts'
+import { cli, startNode, type DaemonProcess } from '../../support/cli.ts'
 
 const directory = makeTempDirectory()
 const invitation = {
@@ -212,38 +212,84 @@ describe('join', () => {
     },
   )
 
-  test('warns of the values and tombstones that a server brings along', async (t) => {
-    const { config, data, flags, readSettings } = createServerFiles('[general]\ncluster = trial\n')
-    const node = await startNode(data, ['--config', config])
-    t.onTestFinished(async () => void (await node.stop('SIGKILL')))
-    const db = (...args: string[]) => cli(['db', ...args, '--data-dir', data])
-    const declineJoin = () => cli(['join', encodedInvitation, ...flags], 'n\n', { isTTY: true })
+  /** Starts a server of another cluster, which has deleted one value and set another. */
+  async function startTrialServer(t: TestContext) {
+    const files = createServerFiles('[general]\ncluster = trial\n')
+    const start = async (): Promise<DaemonProcess> => {
+      const node = await startNode(files.data, ['--config', files.config])
+      t.onTestFinished(async () => void (await node.stop('SIGKILL')))
+      return node
+    }
+    const db = (...args: string[]) => cli(['db', ...args, '--data-dir', files.data])
+    const runJoin = (args: string[], answers?: string) =>
+      cli(['join', encodedInvitation, ...args, ...files.flags], answers, {
+        isTTY: answers !== undefined,
+      })
 
+    const node = await start()
     await db('put', 'desk', '1', 'x')
     await db('del', 'desk', '1')
-    expect((await declineJoin()).err).toContain('brings 0 lasting values and 1 deletion to')
-
     await db('put', 'desk', '2', 'x')
-    expect((await declineJoin()).err).toContain('brings 1 lasting value and 1 deletion to')
+    return { ...files, node, start, db, runJoin }
+  }
+
+  test('refuses to bring values along unasked, whether or not the node runs', async (t) => {
+    const { node, runJoin, readSettings, flags } = await startTrialServer(t)
+    const refusal = {
+      code: 1,
+      err: expect.stringMatching(/2 keys \(desk\/., desk\/.\)[^]*--set-aside[^]*--merge/),
+    }
+
+    expect(await runJoin(['--yes'])).toMatchObject(refusal)
+    expect(await runJoin([], 'n\nn\n')).toMatchObject(refusal)
+    await node.stop()
+    expect(await runJoin([])).toMatchObject(refusal)
+    expect(await runJoin(['--merge', '--set-aside'])).toMatchObject({ code: 2 })
     expect(readSettings().cluster).toBe('trial')
 
-    await node.stop()
-    const { code, err } = await cli(['join', encodedInvitation, ...flags])
-    expect(code).toBe(0)
-    expect(err).toContain('brings any lasting values and deletions in its store')
-    expect(err).toContain(`mv ${data}/store ${data}/store.$(date +%s)`)
-
-    // Joining again with the same cluster name and key must not warn. A different key alone must.
-    expect((await cli(['join', encodedInvitation, ...flags])).err).toBe('')
+    // Joining the same cluster again needs no answer. A different key alone does.
+    expect(await runJoin(['--merge'])).toMatchObject({ code: 0 })
+    expect(await runJoin([])).toMatchObject({ code: 0, err: '' })
     const rekeyed = encodeInvitation({ ...invitation, keys: [new Uint8Array(32).fill(8)] })
-    expect((await cli(['join', rekeyed, ...flags])).err).toContain('brings any lasting values')
+    expect(await cli(['join', rekeyed, ...flags])).toMatchObject(refusal)
   })
 
-  test('does not warn on a server without lasting values', async (t) => {
+  test('sets the values aside once, however often a script repeats the command', async (t) => {
+    const { node, start, db, runJoin, data } = await startTrialServer(t)
+    expect(await runJoin([], 'y\n')).toMatchObject({ code: 0 })
+    expect(await runJoin([])).toMatchObject({ code: 0 })
+    await node.stop()
+
+    const joinedNode = await start()
+    expect(await db('get', 'desk', '2')).toMatchObject({ code: 1 })
+    await db('put', 'desk', '3', 'y')
+    expect(await runJoin(['--set-aside'])).toMatchObject({ code: 0 })
+    await joinedNode.stop()
+    await start()
+    expect((await db('get', 'desk', '3')).out).toBe('y\n')
+    expect(readdirSync(data).filter((name) => name.startsWith('before-join-'))).toHaveLength(1)
+  })
+
+  test('keeps the values if they are to be merged', async (t) => {
+    const { node, start, db, runJoin } = await startTrialServer(t)
+    expect(await runJoin([], 'n\ny\n')).toMatchObject({ code: 0 })
+    await node.stop()
+    await start()
+    expect((await db('get', 'desk', '2')).out).toBe('x\n')
+  })
+
+  test('needs no answer for message counts and devices, but does for a switch', async (t) => {
     const { data, flags } = createServerFiles()
     const node = await startNode(data)
     t.onTestFinished(async () => void (await node.stop('SIGKILL')))
-
+    await cli(['mwi', 'set', '100@default', '1', '0', '--data-dir', data])
+    await cli(['set', 'Custom:door', 'INUSE', '--data-dir', data])
     expect(await cli(['join', encodedInvitation, ...flags])).toMatchObject({ code: 0, err: '' })
+
+    await cli(['set', 'Custom:night', 'INUSE', '--data-dir', data])
+    expect(await cli(['join', encodedInvitation, ...flags])).toMatchObject({
+      code: 1,
+      err: expect.stringContaining('1 key (Custom:night)'),
+    })
   })
 })

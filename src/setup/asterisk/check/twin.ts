@@ -59,7 +59,8 @@ export function describeTwin({ server, mailboxes }: Twin): string {
 
 export const formatTwinAdvice = (twin: Twin, { file }: NodeConf): string =>
   `${describeTwin(twin)} If this server is a warm spare that receives copies of ${twin.server}, ` +
-  `set "copy_of = ${twin.server}" in [asterisk] of ${file}. Otherwise set "copy_of = none".`
+  `set "copy_of = ${twin.server}" in [asterisk] of ${file}. If both servers read the same ` +
+  'voicemail storage, set "mailbox_storage = shared" on both. Otherwise set "copy_of = none".'
 
 /** Returns every `mailbox@context` of voicemail.conf. Its options yield names that no server reports. */
 function readMailboxes(pbx: Pbx): Set<string> {

@@ -1,0 +1,41 @@
+/** Inspects the store in a data directory without opening it, whether or not its node is running. */
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { readFromTemporaryCopy } from './level-storage.ts'
+import { hasFirstFormat } from './migration/first-format.ts'
+import { storeFormat } from './store-files.ts'
+
+/** A value that a node has saved, or a deletion if `value` is null. */
+export interface StoredWrite {
+  readonly channel: string
+  readonly key: string
+  readonly value: unknown
+  readonly time: number
+}
+
+/** Lists the directories of the store. A store of release 0.1 is followed by its migrated copy. */
+export function storeDirectoriesIn(dataDirectory: string): string[] {
+  const store = join(dataDirectory, 'store')
+  return [store, `${store}-${storeFormat}`].filter((directory) => existsSync(directory))
+}
+
+/** Returns the node's own saved entries and its lasting values, or undefined if they are unreadable. */
+export async function readStoredWrites(dataDirectory: string): Promise<StoredWrite[] | undefined> {
+  const store = storeDirectoriesIn(dataDirectory).at(-1)
+  if (store === undefined) return []
+  if (hasFirstFormat(store)) return undefined
+
+  const content = await readFromTemporaryCopy(store).catch((error: NodeJS.ErrnoException) => {
+    if (error.code === undefined) throw error
+    return undefined
+  })
+  if (content === undefined) return undefined
+
+  return [...content.values].flatMap(([name, record]) => {
+    const [, channel, key] = /^(?:entry|newest)\/([^/]+)\/(.*)/s.exec(name) ?? []
+    if (channel === undefined || key === undefined) return []
+
+    const [value, time] = record as readonly [unknown, number]
+    return { channel, key, value, time }
+  })
+}
