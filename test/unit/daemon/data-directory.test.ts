@@ -11,8 +11,9 @@ import { makeTempDirectory } from '../../support/machine.ts'
 
 const directory = makeTempDirectory()
 const pathTo = (name: string): string => join(directory, name)
-for (const name of ['borgmatic', 'lampfield', 'used/store'])
+for (const name of ['borgmatic', 'lampfield', 'used/store']) {
   mkdirSync(pathTo(name), { recursive: true })
+}
 writeFileSync(pathTo('used/store/FORMAT'), '')
 const flags = { config: pathTo('lampfield.conf') }
 writeFileSync(flags.config, '')

@@ -5,8 +5,9 @@ import type { Identity } from '../../../../src/cluster/network/identity.ts'
 const identity = { peerId: 'author', sign: () => new Uint8Array(64) } as unknown as Identity
 
 function write(feed: OwnFeed, entries: [key: string, value: string][]): void {
-  for (const [key, value] of entries)
+  for (const [key, value] of entries) {
     feed.set('board', key, { value, time: 1, metadata: undefined })
+  }
   while (feed.hasChanges) feed.commit()
 }
 
