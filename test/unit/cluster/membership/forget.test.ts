@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { FaithfulCluster } from '../../../support/virtual-cluster.ts'
+import { FaithfulCluster, startVirtualCluster } from '../../../support/virtual-cluster.ts'
 import { waitUntilAllAlive, waitUntil } from '../../../support/virtual-wait.ts'
 
 describe('forget', () => {
@@ -43,6 +43,48 @@ describe('forget', () => {
     await c!.start()
     await waitUntilAllAlive(cluster)
     expect(memberNamesOn(b)).toEqual(['server2', 'server1', 'server3'])
+  })
+
+  test.for(['is restarted', 'stays down'])(
+    'reaches a server that was down, although the forgetting node %s',
+    async (fate) => {
+      const [cluster, a, b, c, d] = await startVirtualCluster(4)
+      await cluster.pass(2000)
+      await c.stop()
+      // server3 now knows server4 only by an earlier peer ID.
+      await d.stop()
+      await d.start()
+      await cluster.pass(3000)
+      d.kill()
+      await cluster.pass(10_000)
+      await a.node.forget('server4')
+      await cluster.pass(2000)
+
+      await a.stop()
+      await b.stop()
+      await (fate === 'is restarted' ? a : b).start()
+      await c.start()
+      await cluster.pass(5000)
+
+      expect(c.node.conditions().filter(({ server }) => server === 'server4')).toEqual([])
+    },
+  )
+
+  test('does not hide the death of a server that has returned since', async () => {
+    const [cluster, a, b, c] = await startVirtualCluster(3)
+    c.kill()
+    await cluster.pass(10_000)
+    await a.node.forget('server3')
+    await a.stop()
+    await c.start()
+    await cluster.pass(5000)
+    c.kill()
+    await cluster.pass(10_000)
+
+    await a.start()
+    await cluster.pass(5000)
+
+    expect(b.node.conditions()).toMatchObject([{ kind: 'server-dead', server: 'server3' }])
   })
 
   test('has no lasting effect on a server that was only behind a partition', async () => {
