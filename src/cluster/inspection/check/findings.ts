@@ -66,7 +66,7 @@ export const isClusterStateDifference = ({ kind }: Finding): boolean =>
 export function describeFinding(finding: Finding): string {
   switch (finding.kind) {
     case 'gone':
-      return 'it has crashed or is behind a network partition. If it was decommissioned, run "lampfield forget" with its name'
+      return 'it has crashed or is behind a network partition. Start its node, or repair the network. If it was decommissioned, run "lampfield forget" with its name'
     case 'left':
       return 'it has just left the cluster'
     case 'restarts':
