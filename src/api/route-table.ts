@@ -237,14 +237,14 @@ const table = {
     method: 'GET',
     path: `${apiRoot}/events`,
     summary:
-      'Server-sent events until the node stops: change, entry, member, alarm, snapshot, reset, end. A client that sends the ID of its last ' +
+      'Server-sent events until the node stops: change, entry, owner, member, alarm, snapshot, reset, end. A client that sends the ID of its last ' +
       'event receives the events that it missed, or `reset` and the cluster state',
     query: (s) => s.EventsQuery,
     response: (s) => s.StreamedEvent,
     format: {
       contentType: 'text/event-stream',
       description:
-        'The `data` of each event is JSON. It has this shape for change, entry, member and alarm.',
+        'The `data` of each event is JSON. It has this shape for change, entry, owner, member and alarm.',
     },
     // No timeout: a stream lasts until one side closes it.
     timeoutMs: 0,

@@ -21,6 +21,36 @@ const postValue = (key: string, value: string): Promise<Response> =>
 const getValue = async (key: string): Promise<string> =>
   (await fetchWithToken(`${served.url}/db/${key}`)).text()
 
+describe('a conditional write', () => {
+  const send = (method: string, query: string, headers = {}): Promise<Response> =>
+    fetchWithToken(`${served.url}/api/v1/db/guarded/1?${query}`, { method, headers })
+  const fetchTag = async (): Promise<string> => (await send('GET', '')).headers.get('etag')!
+
+  test('is refused after any other write, even of the same value', async () => {
+    expect((await send('PUT', 'value=a', { 'if-none-match': '*' })).status).toBe(204)
+    expect((await send('PUT', 'value=b', { 'if-none-match': '*' })).status).toBe(412)
+
+    const staleTag = await fetchTag()
+    await served.client.putValue('guarded/1', 'a', 60_000)
+    const refusal = await send('PUT', 'value=b', { 'if-match': staleTag })
+    expect(await refusal.json()).toMatchObject({ status: 412, code: 'precondition-failed' })
+    expect((await send('DELETE', '', { 'if-match': staleTag })).status).toBe(412)
+    expect(await getValue('guarded/1')).toBe('a')
+
+    const tag = await fetchTag()
+    expect((await send('DELETE', '', { 'if-match': `W/${tag}` })).status).toBe(204)
+    expect((await send('PUT', 'value=b', { 'if-match': tag })).status).toBe(412)
+  })
+
+  test('succeeds only once if several clients send it at the same moment', async () => {
+    await served.client.putValue('guarded/1', 'a')
+    const headers = { 'if-match': await fetchTag() }
+    const responses = await Promise.all([1, 2, 3].map((n) => send('PUT', `value=${n}`, headers)))
+    expect(responses.filter(({ ok }) => ok)).toHaveLength(1)
+    await served.client.deleteValue('guarded/1')
+  })
+})
+
 describe('shared values over HTTP', () => {
   test('are written, read and deleted by a dialplan, with any characters', async () => {
     for (const value of ['5001', '007', 'Zoë & "Jo" <b> ${SHELL(ls)} 100%;=,']) {
