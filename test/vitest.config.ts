@@ -21,7 +21,7 @@ const fullLevelOnly = isFullLevel
   ? []
   : [
       'test/**/large-clusters.long.test.ts',
-      'test/e2e/asterisk/{dialplan,freepbx,migration,repetitions,sites}.test.ts',
+      'test/e2e/asterisk/{dialplan,freepbx,migration,repetitions,returning-servers,sites}.test.ts',
       'test/e2e/packages/{build,containers,mirror,upgrade}.test.ts',
       'test/e2e/network/bench.test.ts',
       'test/e2e/upgrade/public-interface.test.ts',

@@ -56,6 +56,12 @@ export const userLampOf = ({ family }: UserFeature, user: string): string =>
 export const phoneLampOf = ({ family }: UserFeature, phone: string): string =>
   `Custom:DEV${family}${phone}`
 
+/** Returns the feature that a device shows, if it is the lamp of a user or of a phone. */
+export function featureOfLamp(device: string): UserFeature | undefined {
+  const family = /^Custom:(?:DEV)?([A-Z]+)\d+$/.exec(device)?.[1]
+  return userFeatures.find((feature) => feature.family === family)
+}
+
 /** Returns whether an AstDB key holds a phone number that calls are forwarded to. */
 export const isCallTargetKey = (key: string): boolean =>
   userFeatures.some(({ family, hasCallTarget }) => hasCallTarget && key.startsWith(`${family}/`))

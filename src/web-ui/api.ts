@@ -32,6 +32,12 @@ export function urlOf({ path, parameters }: HttpRequest): string {
  */
 export class UnauthorizedError extends Error {}
 
+/** Thrown when the daemon responds with 412, because a value is not what the user has seen. */
+export class ConflictError extends Error {}
+
+/** Thrown when the daemon responds with 404. */
+export class NotFoundError extends Error {}
+
 /**
  * Sends a request to the daemon's API. Rejects with an error whose message can be shown to the
  * user.
@@ -39,22 +45,32 @@ export class UnauthorizedError extends Error {}
 export async function sendRequest<Id extends JsonRoute>(
   id: Id,
   request: RequestOf<Id>,
+  preconditions: Readonly<Record<string, string>> = {},
 ): Promise<Response> {
   const httpRequest = buildRequest(id, request)
   const { method, path, parameters, timeoutMs } = httpRequest
   // Send the parameters of a write as a form, because proxies limit the length of a URL.
   const isForm = method === 'PUT'
+  const signal = AbortSignal.timeout(timeoutMs)
   const response = await fetch(isForm ? baseUrl + path : urlOf(httpRequest), {
     method,
-    headers,
+    headers: { ...headers, ...preconditions },
     body: isForm ? parameters : null,
-    signal: AbortSignal.timeout(timeoutMs),
+    signal,
+  }).catch((cause: unknown) => {
+    if (!signal.aborted) throw new Error('the server cannot be reached', { cause })
+    const doubt = method === 'GET' ? '' : ', and may still make the change'
+    throw new Error(`the server has not answered in time${doubt}`, { cause })
   })
   if (response.ok) return response
+  if (response.status === 401) throw new UnauthorizedError('the token was changed, so log in again')
 
   const problem = (await response.json().catch(() => undefined)) as Problem | undefined
-  const detail = problem?.detail ?? `the reverse proxy answers with HTTP ${response.status}`
-  throw response.status === 401 ? new UnauthorizedError(detail) : new Error(detail)
+  if (problem?.detail === undefined) {
+    throw new Error(`the reverse proxy answers with HTTP ${response.status}`)
+  }
+  if (response.status === 404) throw new NotFoundError(problem.detail)
+  throw response.status === 412 ? new ConflictError(problem.detail) : new Error(problem.detail)
 }
 
 /** Like `sendRequest`, and also reads the response. */
@@ -63,7 +79,10 @@ export async function fetchJson<Id extends JsonRoute>(
   request: RequestOf<Id>,
 ): Promise<{ readonly data: ResponseOf<Id>; readonly headers: Headers }> {
   const response = await sendRequest(id, request)
-  return { data: (await response.json()) as ResponseOf<Id>, headers: response.headers }
+  const data: unknown = await response.json().catch((cause: unknown) => {
+    throw new Error('the response of the server is incomplete', { cause })
+  })
+  return { data: data as ResponseOf<Id>, headers: response.headers }
 }
 
 /**

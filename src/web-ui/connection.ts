@@ -2,11 +2,12 @@
  * Keeps the web UI up to date with the daemon that serves it. State changes arrive as server-sent
  * events, while other data, such as the node's status and the member list, is polled.
  */
-import type { Hint, Member, NodeInfo, StreamedEvent } from '../api/schemas.ts'
+import type { Hint, Member, NodeInfo } from '../api/schemas.ts'
 import { fetchJson, fetchStreamRefusal, UnauthorizedError } from './api.ts'
 import { logFailure } from './browser.ts'
 import { EventStream } from './event-stream.ts'
-import { isDeparture, addRecentEvent } from './recent-events.ts'
+import { addRecentEvent, type FeedEvent } from './recent-events.ts'
+import { isLiveMember, listMissingServers, selectExpiredLamps } from './absent-servers.ts'
 import type { LampStates, StateStore } from './state-store.ts'
 
 /**
@@ -42,7 +43,7 @@ export interface ClusterOverview {
   readonly members: readonly Member[]
   readonly hints: readonly Hint[]
   /** The events shown in the live feed, newest first. */
-  readonly recentEvents: readonly StreamedEvent[]
+  readonly recentEvents: readonly FeedEvent[]
   /**
    * State of the connection to the daemon. `refused` means that the daemon no longer accepts the
    * token, and `waiting` that it has too many event streams.
@@ -68,6 +69,8 @@ export class DaemonConnection {
     lastSeenAt: Date.now(),
     canWrite: false,
   }
+  /** The name of every server that the web UI has heard of, by entity ID. */
+  readonly serverNames = new Map<string, string>()
   readonly #stream = new EventStream({
     onStatus: (connection) => {
       this.#nextBackoffMs = backoffMs.first
@@ -78,7 +81,15 @@ export class DaemonConnection {
       this.states.applySnapshot(channel, values)
       this.#updateOverview({ lastSeenAt: Date.now() })
     },
+    onServerNames: (names) => {
+      for (const [entity, name] of Object.entries(names)) this.#recordName(entity, name)
+    },
+    onOwner: (event) => {
+      this.states.applyOwner(event)
+      this.#updateOverview({})
+    },
     onEvent: (event, { isPast }) => {
+      if (event.type === 'change') this.#recordName(event.owner, event.ownerName)
       if (!isPast) this.#applyEvent(event)
       this.#updateOverview({
         recentEvents: addRecentEvent(this.overview.recentEvents, event),
@@ -103,7 +114,11 @@ export class DaemonConnection {
     this.#onChange = onChange
     // Poll the daemon only while the tab is visible. While it is hidden, close the event stream
     // too, because a browser allows only a few connections per server across all tabs.
-    const pollIfVisible = (): void => (document.hidden ? this.#stream.close() : void this.#poll())
+    const pollIfVisible = (): void => {
+      if (!document.hidden) return void this.#poll()
+      this.#stream.close()
+      if (this.overview.connection === 'live') this.#updateOverview({ connection: 'connecting' })
+    }
     const timer = setInterval(pollIfVisible, pollIntervalMs)
     document.addEventListener('visibilitychange', pollIfVisible)
 
@@ -121,7 +136,7 @@ export class DaemonConnection {
 
   /**
    * Fetches the data that the event stream does not carry: the node's status, the members, and the
-   * last known device states of dead servers. Hints and expiry times are fetched too if they are
+   * last known device states of absent servers. Hints and expiry times are fetched too if they are
    * due.
    */
   async refresh(): Promise<void> {
@@ -131,6 +146,8 @@ export class DaemonConnection {
       fetchJson('listMembers', { timeoutMs }),
     ])
     const canWrite = headers.get('lampfield-access') !== 'read'
+    const missingServers = listMissingServers(node, members)
+    for (const { entity, name } of [...missingServers, ...members]) this.#recordName(entity, name)
     this.#updateOverview({ node, members, canWrite, lastSeenAt: Date.now() })
 
     if (performance.now() - this.#lastFetchedAt.hints > hintsPollIntervalMs) {
@@ -139,14 +156,18 @@ export class DaemonConnection {
       this.#lastFetchedAt.hints = performance.now()
     }
 
-    const lastKnown = new Map<string, LampStates>()
-    for (const member of members.filter(({ status }) => status === 'dead')) {
-      lastKnown.set(
-        member.peer,
-        this.states.lastKnown.get(member.peer) ?? (await fetchLastKnownLamps(member)),
-      )
+    // After a restart, the node no longer has the states of a missing server.
+    const isMissing = (lamps: LampStates): boolean =>
+      missingServers.some(({ entity }) => entity === lamps.values().next().value?.by)
+    const lastKnown = new Map([...this.states.lastKnown].filter(([, lamps]) => isMissing(lamps)))
+    for (const member of members.filter((each) => !isLiveMember(each) && each.entries > 0)) {
+      const lamps = this.states.lastKnown.get(member.peer) ?? (await fetchLastKnownLamps(member))
+      if (lamps !== undefined) lastKnown.set(member.peer, lamps)
     }
-    this.states.updateLastKnownLamps(lastKnown, recentlyRemovedLamps)
+    this.states.updateLastKnownLamps(
+      lastKnown,
+      selectExpiredLamps(recentlyRemovedLamps, node, members),
+    )
     this.#updateOverview({})
     void this.#refreshExpiries()
   }
@@ -154,6 +175,10 @@ export class DaemonConnection {
   #updateOverview(changes: Partial<ClusterOverview>): void {
     this.overview = { ...this.overview, ...changes }
     this.#onChange()
+  }
+
+  #recordName(entity: string, name: string): void {
+    if (name !== entity) this.serverNames.set(entity, name)
   }
 
   async #poll(): Promise<void> {
@@ -165,8 +190,7 @@ export class DaemonConnection {
     try {
       await this.refresh()
       this.#consecutiveFailures = 0
-      const mustOpen = !stream.isOpen || stream.needsSnapshot
-      if (mustOpen && !document.hidden && performance.now() >= this.#pausedUntil) {
+      if (!stream.isOpen && !document.hidden && performance.now() >= this.#pausedUntil) {
         stream.open({ withPastEvents: this.overview.recentEvents.length === 0 })
       }
     } catch (error) {
@@ -193,13 +217,10 @@ export class DaemonConnection {
     this.#updateOverview({ connection: 'waiting', streamRefusal })
   }
 
-  #applyEvent(event: StreamedEvent): void {
+  #applyEvent(event: FeedEvent): void {
     if (event.type === 'change') return this.states.applyChange(event)
 
-    // The web UI shows each device under one of the servers that report its state. If that server
-    // dies or leaves while another reports the same state, no change event arrives. Request a new
-    // snapshot, so that such devices move to the remaining server.
-    if (isDeparture(event)) this.#stream.needsSnapshot = true
+    if (event.type === 'gap') this.#lastFetchedAt.hints = -Infinity
     void this.#poll()
   }
 
@@ -221,14 +242,15 @@ export class DaemonConnection {
   }
 }
 
-async function fetchLastKnownLamps({ entity, heardAgoMs }: Member): Promise<LampStates> {
+async function fetchLastKnownLamps({
+  entity,
+  heardAgoMs,
+}: Member): Promise<LampStates | undefined> {
   const lastKnownAt = Date.now() - heardAgoMs
   const query = { server: entity, channel: 'device_state' }
-  const { data: entries } = await fetchJson('listEntries', { query, timeoutMs }).catch(
-    (error: unknown) => {
-      logFailure('the last known states were not loaded', error)
-      return { data: [] }
-    },
+  const response = await fetchJson('listEntries', { query, timeoutMs }).catch((error: unknown) =>
+    logFailure('the last known states were not loaded', error),
   )
-  return new Map(entries.map(({ key, value }) => [key, { value, by: entity, lastKnownAt }]))
+  if (response === undefined) return undefined
+  return new Map(response.data.map(({ key, value }) => [key, { value, by: entity, lastKnownAt }]))
 }

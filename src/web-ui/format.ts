@@ -39,8 +39,8 @@ export const formatStatus = (status: string, reason: string | undefined): string
   reason === undefined ? status : `${status}: ${reason}`
 
 /** Formats a count with its noun, such as "1 server" or "3 servers". */
-export const formatCount = (count: number, noun: string): string =>
-  `${count.toLocaleString()} ${noun}${count === 1 ? '' : 's'}`
+export const formatCount = (count: number, noun: string, plural = `${noun}s`): string =>
+  `${count.toLocaleString()} ${count === 1 ? noun : plural}`
 
 const timeWithSecondsFormat = new Intl.DateTimeFormat(undefined, {
   timeStyle: 'medium',
@@ -73,6 +73,17 @@ export const formatShortTime = (time: string | number): string =>
 export const formatExpiryNote = (expiresAt: number | undefined): string =>
   expiresAt === undefined ? '' : ` · expires ${formatTime(expiresAt)}`
 
+/** Returns a sentence that says what a key of the shared values holds. */
+export function describeContent(content: {
+  readonly value?: string | undefined
+  readonly expiresAt?: number | undefined
+}): string {
+  const { value, expiresAt } = content
+  if (value === undefined) return 'It is deleted.'
+  const expiry = expiresAt === undefined ? 'does not expire' : `expires at ${formatTime(expiresAt)}`
+  return `Its value is now "${value}", and it ${expiry}.`
+}
+
 /** Formats a duration in the most suitable units, such as "2.5 ms" or "3 h 20 min". */
 export function formatDuration(ms: number): string {
   if (ms < 1000) return `${ms < 10 ? ms.toFixed(1) : Math.round(ms)} ms`
@@ -82,4 +93,27 @@ export function formatDuration(ms: number): string {
   if (days > 0) return `${days} d ${hours % 24} h`
   if (hours > 0) return `${hours} h ${wholeMinutes % 60} min`
   return wholeMinutes > 0 ? `${wholeMinutes} min` : `${Math.round(ms / 1000)} s`
+}
+
+/** The most characters of a server's name that fit on the map. */
+const maxNameLength = 14
+
+/** Shortens a long name to its beginning, and the part that tells it from the most similar name. */
+export function abbreviateName(name: string, allNames: readonly string[]): string {
+  const letters = Array.from(name)
+  if (letters.length <= maxNameLength) return name
+
+  const differences = allNames
+    .filter((other) => other !== name)
+    .map((other) => Array.from(other))
+    .map((other) => [...letters, ''].findIndex((letter, index) => letter !== other[index]))
+  const end = Math.min(
+    letters.length,
+    Math.max(maxNameLength - 1, ...differences.map((index) => index + 3)),
+  )
+  const kept =
+    end < maxNameLength
+      ? letters.slice(0, end)
+      : [...letters.slice(0, 4), '…', ...letters.slice(end - 8, end)]
+  return kept.join('') + (end < letters.length ? '…' : '')
 }

@@ -3,7 +3,7 @@
  * states.
  */
 import { useLayoutEffect, useMemo, useState } from 'preact/hooks'
-import type { Member } from '../api/schemas.ts'
+import type { BuiltInChannelName } from '../model/built-in-channels.ts'
 import { DaemonConnection, type ClusterOverview } from './connection.ts'
 import { PhoneBook } from './phone-book.ts'
 import { StateStore } from './state-store.ts'
@@ -16,11 +16,11 @@ export interface LiveCluster extends ClusterOverview {
   readonly states: StateStore
   readonly phoneBook: PhoneBook
   readonly nameOf: (entity: string | null) => string
+  /** Whether the web UI has all keys of a channel, so that an empty one is really empty. */
+  readonly isKnown: (channel: BuiltInChannelName) => boolean
   /** Fetches the node's status and members immediately, instead of waiting for the next poll. */
   readonly refresh: () => Promise<void>
 }
-
-export const isLiveMember = ({ status }: Member): boolean => status !== 'dead' && status !== 'left'
 
 /**
  * Connects to the daemon and returns the current view of the cluster. The calling component
@@ -41,21 +41,22 @@ export function useLiveCluster(): LiveCluster {
     })
   }, [connection])
 
-  const { members, hints } = overview
+  const { node, hints } = overview
   const { states } = connection
   const phoneBook = useMemo(
     () => new PhoneBook(states, hints),
     [hints, states.sortedDevices, states.valuesRevision],
   )
-  const namesByEntity = useMemo(
-    () => new Map(members.map(({ entity, name }) => [entity, name])),
-    [members],
-  )
+  const isCurrent =
+    overview.connection === 'live' &&
+    node?.joined === true &&
+    !node.conditions.some(({ kind }) => kind === 'values-missing')
   return {
     ...overview,
     states,
     phoneBook,
-    nameOf: (entity) => namesByEntity.get(entity ?? '') ?? entity ?? 'Unknown',
+    nameOf: (entity) => connection.serverNames.get(entity ?? '') ?? 'a former server',
+    isKnown: (channel) => isCurrent && states.hasLoaded(channel),
     refresh: () => connection.refresh(),
   }
 }

@@ -5,7 +5,7 @@
 /*! This page contains Preact (MIT License, Copyright (c) 2015-present Jason Miller). */
 import { render, type JSX } from 'preact'
 import { useMemo, useRef, useState } from 'preact/hooks'
-import type { Member } from '../api/schemas.ts'
+import { listMissingServers, type ServerRef } from './absent-servers.ts'
 import { AgreementButton } from './agreement.tsx'
 import { Banners } from './banners.tsx'
 import { readLocalStorage, writeLocalStorage } from './browser.ts'
@@ -20,8 +20,10 @@ import { ForgetDialog } from './dialogs/forget.tsx'
 import { PersonDialog } from './dialogs/person.tsx'
 import { LampPanel } from './lamps.tsx'
 import { useLiveCluster } from './live-cluster.ts'
+import { OverruledEdit } from './overruled-edit.tsx'
 import { createSearchFilter } from './search.ts'
-import { useViewSettings } from './view.ts'
+import type { KeyContent } from './value-edits.ts'
+import { useViewSettings, type ViewSettings } from './view.ts'
 
 const connectionPills = {
   connecting: { tone: 'warn', text: 'Connecting' },
@@ -31,14 +33,17 @@ const connectionPills = {
   refused: { tone: 'bad', text: 'Logged out' },
 }
 const noticeDurationMs = 6000
+/** How many of the user's latest edits are watched, in case another server's write replaces them. */
+const maxWatchedEdits = 50
 
 function App(): JSX.Element {
   const live = useLiveCluster()
   const [explainedDevice, setExplainedDevice] = useState<string>()
   const [chosenPerson, setChosenPerson] = useState<string>()
-  const [serverToForget, setServerToForget] = useState<Member>()
-  const [view, changeView] = useViewSettings()
-  const sidebarRef = useRef<HTMLDivElement>(null)
+  const [serverToForget, setServerToForget] = useState<ServerRef>()
+  const [view, setView] = useViewSettings()
+  const [edits, setEdits] = useState<readonly KeyContent[]>([])
+  const editsExcept = (key: string): KeyContent[] => edits.filter((edit) => edit.key !== key)
   const [notice, setNotice] = useState('')
   const noticeTimer = useRef<ReturnType<typeof setTimeout>>(undefined)
   const showNotice = (message: string): void => {
@@ -51,12 +56,13 @@ function App(): JSX.Element {
   document.title = node === undefined ? 'Lampfield' : `${node.name} · Lampfield`
 
   const search = useMemo(() => createSearchFilter(view.search), [view.search])
-  const setSearchText = (text: string): void => {
-    changeView({ search: text })
-    sidebarRef.current!.scrollTo(0, 0)
+  const changeView = (change: Partial<ViewSettings>): void => {
+    setView(change)
+    const lists = 'search' in change ? '#field, .side, .side ul' : '#field'
+    for (const list of document.querySelectorAll(lists)) list.scrollTo(0, 0)
   }
   const showServer = (name: string): void => {
-    setSearchText(name)
+    changeView({ search: name })
     document.getElementById('lamps')!.scrollIntoView({ block: 'nearest' })
   }
 
@@ -77,7 +83,7 @@ function App(): JSX.Element {
           aria-label="Search lamps, hints, mailboxes, values and the feed"
           title="Names, PJSIP/*, servers and states, in any order"
           value={view.search}
-          onInput={({ currentTarget }) => setSearchText(currentTarget.value)}
+          onInput={({ currentTarget }) => changeView({ search: currentTarget.value })}
         />
         <span class="pill" id="connection" data-tone={connectionPills[connection].tone}>
           {connectionPills[connection].text}
@@ -98,17 +104,34 @@ function App(): JSX.Element {
               : setExplainedDevice(tile.device)
           }
         />
-        <div class="side" ref={sidebarRef}>
-          <Banners live={live} />
+        <div class="side">
+          <Banners live={live}>
+            {edits.map((edit) => (
+              <OverruledEdit
+                key={edit.key}
+                edit={edit}
+                live={live}
+                onDismiss={() => setEdits(editsExcept(edit.key))}
+              />
+            ))}
+          </Banners>
           <ServersCard
             members={members}
+            missingServers={listMissingServers(node, members)}
             canWrite={canWrite}
             onChoose={showServer}
             onForget={setServerToForget}
           />
           <FeedCard live={live} search={search} />
           {canWrite && <SetStateCard showNotice={showNotice} />}
-          <ValuesCard live={live} search={search} showNotice={showNotice} />
+          <ValuesCard
+            live={live}
+            search={search}
+            showNotice={showNotice}
+            onEdited={(edit) =>
+              setEdits([edit, ...editsExcept(edit.key)].slice(0, maxWatchedEdits))
+            }
+          />
           <MailboxesCard live={live} search={search} />
           <HintsCard live={live} search={search} onChoose={setExplainedDevice} />
         </div>

@@ -3,7 +3,15 @@
  * a server dies or leaves, the list shows one line for that, and omits the resulting flood of
  * device state changes.
  */
-import type { MemberEvent, StreamedEvent } from '../api/schemas.ts'
+import type { AlarmEvent, ChangeEvent, MemberEvent } from '../api/schemas.ts'
+
+/** Marks the place of the events that the web UI has missed. */
+interface Gap {
+  readonly type: 'gap'
+  readonly timestamp: string
+}
+
+export type FeedEvent = ChangeEvent | MemberEvent | AlarmEvent | Gap
 
 /**
  * Number of events that the "Live feed" card retains. Users who need more can use `lampfield watch`
@@ -19,13 +27,13 @@ const maxRecentEvents = 200
  */
 const departureWindowMs = { before: 250, after: 5000 }
 
-export const isDeparture = (event: StreamedEvent): boolean =>
+const isDeparture = (event: FeedEvent): boolean =>
   event.type === 'member' && (event.to === 'dead' || event.to === 'left')
 
 export function addRecentEvent(
-  recentEvents: readonly StreamedEvent[],
-  event: StreamedEvent,
-): readonly StreamedEvent[] {
+  recentEvents: readonly FeedEvent[],
+  event: FeedEvent,
+): readonly FeedEvent[] {
   if (event.type === 'change') {
     const statusEvent = lastStatusEventOf(event.by, recentEvents)
     if (statusEvent !== undefined && isCausedByDeparture(statusEvent, event)) return recentEvents
@@ -44,9 +52,9 @@ export function addRecentEvent(
  * discarding the server's device states.
  */
 function withoutSupersededEvents(
-  recentEvents: readonly StreamedEvent[],
+  recentEvents: readonly FeedEvent[],
   departure: MemberEvent,
-): StreamedEvent[] {
+): FeedEvent[] {
   const statusEvent = lastStatusEventOf(departure.entity, recentEvents)
   const suspicion = statusEvent?.to === 'suspect' ? statusEvent : undefined
   return recentEvents.filter(
@@ -56,13 +64,13 @@ function withoutSupersededEvents(
 
 const lastStatusEventOf = (
   entity: string,
-  recentEvents: readonly StreamedEvent[],
+  recentEvents: readonly FeedEvent[],
 ): MemberEvent | undefined =>
   recentEvents.find(
     (event): event is MemberEvent => event.type === 'member' && event.entity === entity,
   )
 
-function isCausedByDeparture(statusEvent: MemberEvent, event: StreamedEvent): boolean {
+function isCausedByDeparture(statusEvent: MemberEvent, event: FeedEvent): boolean {
   if (!isDeparture(statusEvent) || event.type !== 'change') return false
   if (event.channel !== 'device_state' || event.by !== statusEvent.entity) return false
 

@@ -1,17 +1,16 @@
 /**
  * The web UI's in-memory copy of the cluster's device states, mailboxes and shared values, plus the
- * last known device states of dead servers. The store sends no requests itself: connection.ts fills
+ * last known device states of absent servers. The store sends no requests itself: connection.ts fills
  * it.
  */
 import type { BuiltInChannelName } from '../model/built-in-channels.ts'
 import type { BuiltInValues } from '../model/channel.ts'
 import { isPhone } from '../model/device-name.ts'
 import type { DeviceState } from '../model/device-state.ts'
-import type { ChangeEvent, SnapshotEvent } from '../api/schemas.ts'
+import type { ChangeEvent, OwnerEvent, SnapshotEvent } from '../api/schemas.ts'
 
 /**
- * The cluster state of a key. `by` is the entity ID of the server that last reported the key or
- * caused its value to change.
+ * The cluster state of a key. `by` is the entity ID of the server whose report decides the value.
  */
 export interface KeyState<Value = unknown> {
   readonly value: Value
@@ -35,7 +34,7 @@ export class StateStore {
   /**
    * Devices whose state was just removed. If the cause is a server's death, their lamps should turn
    * grey rather than vanish, but the removals can arrive before the news of the death. These
-   * devices therefore stay visible until the member list has been polled again.
+   * devices therefore stay visible until a later poll shows that their server is running.
    */
   readonly #recentlyRemovedLamps = new Map<string, KeyState>()
   /**
@@ -51,6 +50,10 @@ export class StateStore {
       string,
       KeyState<BuiltInValues[Name]>
     >
+  }
+
+  hasLoaded(channel: BuiltInChannelName): boolean {
+    return this.#statesByChannel.has(channel)
   }
 
   /** Returns the keys and values of a channel, sorted by key. */
@@ -87,7 +90,7 @@ export class StateStore {
     return this.#getSortedKeys('device_state', [this.devices, ...this.#lastKnownLamps])
   }
 
-  /** For each dead server, by peer ID, the device states that it reported before it died. */
+  /** For each server that is dead or has left, by peer ID, the device states that it last reported. */
   get lastKnown(): ReadonlyMap<string, LampStates> {
     return this.#lastKnownByPeer
   }
@@ -99,8 +102,8 @@ export class StateStore {
   /**
    * Updates the grey lamps, which show last known device states, after the member list has been
    * polled. `lastKnown` holds the device states of each dead server. `recentlyRemovedLamps` holds
-   * the devices whose state was removed before the poll began. Those devices now disappear, unless
-   * a dead server reported them.
+   * devices whose state was removed before the poll began. Those devices now disappear, unless a
+   * dead server reported them.
    */
   updateLastKnownLamps(
     lastKnown: ReadonlyMap<string, LampStates>,
@@ -120,30 +123,43 @@ export class StateStore {
   }
 
   applySnapshot(channel: string, values: SnapshotEvent['values']): void {
-    this.#statesByChannel.set(
-      channel,
-      new Map(values.map(({ key, value, by }) => [key, { value, by }])),
-    )
+    const state = new Map(values.map(({ key, value, by }) => [key, { value, by }]))
+    if (channel === 'device_state') {
+      for (const [device, lampState] of this.devices) {
+        if (!state.has(device)) this.#recordRemoval(device, lampState)
+      }
+    }
+    this.#statesByChannel.set(channel, state)
     this.#sortedKeys.delete(channel)
     if (channel === 'shared_db') this.valuesRevision += 1
   }
 
-  applyChange({ channel, key, after, by }: ChangeEvent): void {
+  applyChange({ channel, key, after, owner }: ChangeEvent): void {
     const state = this.#statesByChannel.get(channel)
     if (state === undefined) return
 
     const before = state.get(key)
     if (after === null) state.delete(key)
-    else state.set(key, { value: after, by })
+    else state.set(key, { value: after, by: owner })
 
     if (after === null || before === undefined) this.#sortedKeys.delete(channel)
     if (channel === 'shared_db') {
       this.expiries.delete(key)
       this.valuesRevision += 1
     }
-    if (channel === 'device_state' && after === null && before !== undefined) {
-      this.#recentlyRemovedLamps.set(key, { ...before, lastKnownAt: Date.now() })
-    }
+    if (channel !== 'device_state') return
+    if (after !== null) this.#recentlyRemovedLamps.delete(key)
+    else if (before !== undefined) this.#recordRemoval(key, before)
+  }
+
+  applyOwner({ channel, key, owner }: OwnerEvent): void {
+    const state = this.#statesByChannel.get(channel)
+    const keyState = state?.get(key)
+    if (keyState !== undefined) state!.set(key, { ...keyState, by: owner })
+  }
+
+  #recordRemoval(device: string, lampState: KeyState): void {
+    this.#recentlyRemovedLamps.set(device, { ...lampState, lastKnownAt: Date.now() })
   }
 
   get #lastKnownLamps(): readonly LampStates[] {

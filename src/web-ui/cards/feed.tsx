@@ -3,16 +3,18 @@
  */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
-import type { StreamedEvent } from '../../api/schemas.ts'
+import type { LiveCluster } from '../live-cluster.ts'
 import { DisplayName, IsolatedText } from '../marks.tsx'
 import type { PhoneBook } from '../phone-book.ts'
+import type { FeedEvent } from '../recent-events.ts'
 import type { Searchable } from '../search.ts'
 import { formatTime, formatStatus, formatValue } from '../format.ts'
 import { PagedList, type SearchableCardProps } from './list.tsx'
 
 export function FeedCard({ live, search }: SearchableCardProps): JSX.Element {
-  const [pausedEvents, setPausedEvents] = useState<readonly StreamedEvent[]>()
+  const [pausedEvents, setPausedEvents] = useState<readonly FeedEvent[]>()
   const events = (pausedEvents ?? live.recentEvents).filter((event) => {
+    if (event.type === 'gap') return true
     const item = toSearchable(event)
     return search({ ...item, names: [...item.names, displayNameOf(event, live.phoneBook)] })
   })
@@ -33,11 +35,12 @@ export function FeedCard({ live, search }: SearchableCardProps): JSX.Element {
       <PagedList
         label="Live feed"
         items={events}
+        isKnown={live.connection === 'live'}
         emptyMessage={live.recentEvents.length === 0 ? 'No events yet.' : 'No event matches.'}
       >
         {(event) => (
           <li key={ensureRenderKey(event)}>
-            <time>{formatTime(event.timestamp)}</time> {describeEvent(event, live.phoneBook)}
+            <time>{formatTime(event.timestamp)}</time> {describeEvent(event, live)}
           </li>
         )}
       </PagedList>
@@ -49,28 +52,31 @@ export function FeedCard({ live, search }: SearchableCardProps): JSX.Element {
  * A stable Preact key for each event, so that a new event inserts one list item instead of updating
  * every item.
  */
-const renderKeys = new WeakMap<StreamedEvent, number>()
+const renderKeys = new WeakMap<FeedEvent, number>()
 let lastRenderKey = 0
-function ensureRenderKey(event: StreamedEvent): number {
+function ensureRenderKey(event: FeedEvent): number {
   if (!renderKeys.has(event)) renderKeys.set(event, (lastRenderKey += 1))
   return renderKeys.get(event)!
 }
 
-function toSearchable(event: StreamedEvent): Searchable {
-  if (event.type === 'alarm') return { names: [event.sentence] }
-  if (event.type === 'member') return { names: [event.name] }
-  return event.type === 'change'
-    ? { names: [event.key], server: event.byName, state: event.after }
-    : { names: [event.key], server: event.entityName, state: event.value }
+function toSearchable(event: Exclude<FeedEvent, { type: 'gap' }>): Searchable {
+  if (event.type === 'alarm') return { names: [event.sentence], labels: ['alarm'] }
+  if (event.type === 'member') return { names: [event.name], labels: [event.to] }
+  const { channel, key, after, ownerName } = event
+  if (channel === 'device_state') return { names: [key], server: ownerName, state: after }
+  return { names: [key], labels: [formatValue(channel, after)], server: ownerName }
 }
 
-function displayNameOf(event: StreamedEvent, phoneBook: PhoneBook): string {
-  if (event.type === 'alarm' || event.type === 'member') return ''
+function displayNameOf(event: FeedEvent, phoneBook: PhoneBook): string {
+  if (event.type !== 'change') return ''
   if (event.channel === 'device_state') return phoneBook.nameOfDevice(event.key)
   return event.channel === 'mwi' ? phoneBook.nameOfExtension(event.key) : ''
 }
 
-function describeEvent(event: StreamedEvent, phoneBook: PhoneBook): JSX.Element {
+function describeEvent(event: FeedEvent, live: LiveCluster): JSX.Element {
+  if (event.type === 'gap') {
+    return <span data-tone="warn">Reconnected. Events before this time are missing.</span>
+  }
   if (event.type === 'alarm') {
     return <span>{`${event.phase === 'over' ? 'Alarm cleared' : 'Alarm'}: ${event.sentence}`}</span>
   }
@@ -85,16 +91,15 @@ function describeEvent(event: StreamedEvent, phoneBook: PhoneBook): JSX.Element 
     )
   }
 
-  const { names, server, state } = toSearchable(event)
   return (
     <span>
-      <DisplayName name={displayNameOf(event, phoneBook)} />
+      <DisplayName name={displayNameOf(event, live.phoneBook)} />
       <b>
-        <IsolatedText>{names[0]!}</IsolatedText>
+        <IsolatedText>{event.key}</IsolatedText>
       </b>{' '}
-      <IsolatedText>{formatValue(event.channel, state)}</IsolatedText>{' '}
+      <IsolatedText>{formatValue(event.channel, event.after)}</IsolatedText>{' '}
       <small>
-        <IsolatedText>{server!}</IsolatedText>
+        <IsolatedText>{live.nameOf(event.owner)}</IsolatedText>
       </small>
     </span>
   )

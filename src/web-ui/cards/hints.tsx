@@ -23,6 +23,7 @@ export function HintsCard({
   const matching = hints.filter(({ extension, displayName, names, states }) =>
     search({
       names: [extension, displayName, ...names],
+      labels: [extensionStateOf(states).text],
       state: combineDeviceStates(states.filter((state) => state !== undefined)),
     }),
   )
@@ -34,6 +35,7 @@ export function HintsCard({
       <PagedList
         label="Hints"
         items={matching}
+        isKnown={live.connection === 'live'}
         emptyMessage={
           hints.length === 0
             ? 'Add hints to lampfield.conf in the section [hints].'

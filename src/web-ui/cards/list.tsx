@@ -19,6 +19,8 @@ interface PagedListProps<Item> {
   readonly label: string
   readonly items: readonly Item[]
   readonly children: (item: Item) => JSX.Element
+  /** False while the items may not have arrived, so that an empty list does not say "none". */
+  readonly isKnown: boolean
   readonly emptyMessage: ComponentChildren
 }
 
@@ -27,6 +29,7 @@ export function PagedList<Item>({
   label,
   items,
   children,
+  isKnown,
   emptyMessage,
 }: PagedListProps<Item>): JSX.Element {
   const [shownCount, setShownCount] = useState(pageSize)
@@ -41,7 +44,7 @@ export function PagedList<Item>({
           </button>
         </li>
       )}
-      {items.length === 0 && <li>{emptyMessage}</li>}
+      {items.length === 0 && <li>{isKnown ? emptyMessage : 'Not known at the moment.'}</li>}
     </ul>
   )
 }

@@ -19,8 +19,12 @@ export function MailboxesCard({ live, search }: SearchableCardProps): JSX.Elemen
     }),
   )
   const matching = mailboxes.filter(
-    ({ mailbox, aliases, name, server }) =>
-      search({ names: [mailbox, name], server }) ||
+    ({ mailbox, aliases, name, counts, server }) =>
+      search({
+        names: [mailbox, name],
+        labels: counts.newMessages > 0 ? ['new messages'] : [],
+        server,
+      }) ||
       // Another server may have written the alias.
       aliases.some(({ key, by }) => search({ names: [key, name], server: live.nameOf(by) })),
   )
@@ -30,11 +34,14 @@ export function MailboxesCard({ live, search }: SearchableCardProps): JSX.Elemen
     <section class={cardClassOf(matching)} id="mailboxes">
       <h2>
         Mailboxes{' '}
-        <small>{`${formatMatchCount(matching, mailboxes)}, ${withNewMessages.length.toLocaleString()} with new messages`}</small>
+        {live.states.hasLoaded('mwi') && (
+          <small>{`${formatMatchCount(matching, mailboxes)}, ${withNewMessages.length.toLocaleString()} with new messages`}</small>
+        )}
       </h2>
       <PagedList
         label="Mailboxes"
         items={[...withNewMessages, ...withoutNewMessages]}
+        isKnown={live.isKnown('mwi')}
         emptyMessage={
           mailboxes.length === 0 ? 'No server reports a mailbox.' : 'No mailbox matches.'
         }

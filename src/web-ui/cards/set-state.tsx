@@ -17,7 +17,8 @@ export function SetStateCard({
   const [state, setState] = useState<DeviceState>('INUSE')
   // The form already shows `Custom:` in front of the input field. Strip that prefix if the user
   // typed or pasted it too.
-  const device = `Custom:${name.trim().replace(/^custom:/i, '')}`
+  const bareName = name.trim().replace(/^custom:\s*/i, '')
+  const device = `Custom:${bareName}`
 
   const publishState = async (): Promise<void> => {
     await sendRequest('setDeviceState', { key: device, query: { deviceState: state } })
@@ -29,6 +30,8 @@ export function SetStateCard({
   }
   const submit = (event: SubmitEvent): void => {
     event.preventDefault()
+    if (bareName === '') return showNotice('Type the name of the lamp first')
+
     const action = event.submitter?.id === 'unset' ? withdraw : publishState
     action().catch(({ message }: Error) => showNotice(`That failed: ${message}`))
   }

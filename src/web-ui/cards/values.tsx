@@ -1,18 +1,19 @@
 /** The web UI's "Values" card, which lists and edits shared values, like `lampfield db`. */
 import type { JSX } from 'preact'
 import { useMemo, useState } from 'preact/hooks'
-import type { DatabaseValue } from '../../api/schemas.ts'
 import { ValueEditor } from '../dialogs/value-editor.tsx'
 import { IsolatedText } from '../marks.tsx'
 import { formatExpiryNote } from '../format.ts'
+import type { KeyContent } from '../value-edits.ts'
 import { cardClassOf, formatMatchCount, PagedList, type SearchableCardProps } from './list.tsx'
 
-export function ValuesCard({
-  live,
-  search,
-  showNotice,
-}: SearchableCardProps & { readonly showNotice: (message: string) => void }): JSX.Element {
-  const [editedValue, setEditedValue] = useState<DatabaseValue>()
+interface ValuesCardProps extends SearchableCardProps {
+  readonly showNotice: (message: string) => void
+  readonly onEdited: (edit: KeyContent) => void
+}
+
+export function ValuesCard({ live, search, showNotice, onEdited }: ValuesCardProps): JSX.Element {
+  const [editedKey, setEditedKey] = useState<string>()
   // A phone book can have 100,000 values, which must not be searched again for every lamp change.
   const values = useMemo(() => live.states.sortedEntries('shared_db'), [live.states.valuesRevision])
   const serverNames = live.members.map(({ name }) => name).join()
@@ -24,16 +25,23 @@ export function ValuesCard({
     [values, search, serverNames],
   )
 
+  const onSaved = (edit: KeyContent, replaced: KeyContent): void => {
+    setEditedKey(undefined)
+    onEdited(edit)
+    if (edit.value !== undefined) return showNotice(`${edit.key} is saved`)
+
+    showNotice(`${edit.key} is deleted. Its value was "${replaced.value}".`)
+    // The button that opened the editor disappears with its row.
+    setTimeout(() => document.querySelector<HTMLElement>('#values ul')!.focus())
+  }
+
   return (
     <section class={cardClassOf(matching)} id="values">
       <h2>
-        Values <small>{formatMatchCount(matching, values)}</small>
+        Values{' '}
+        {live.states.hasLoaded('shared_db') && <small>{formatMatchCount(matching, values)}</small>}
         {live.canWrite && (
-          <button
-            type="button"
-            aria-label="Add a value"
-            onClick={() => setEditedValue({ key: '', value: '' })}
-          >
+          <button type="button" aria-label="Add a value" onClick={() => setEditedKey('')}>
             Add
           </button>
         )}
@@ -41,6 +49,7 @@ export function ValuesCard({
       <PagedList
         label="Values"
         items={matching}
+        isKnown={live.isKnown('shared_db')}
         emptyMessage={
           values.length === 0 ? 'The cluster has no shared values.' : 'No value matches.'
         }
@@ -63,7 +72,7 @@ export function ValuesCard({
                     type="button"
                     class="link"
                     aria-label={`Edit ${key}`}
-                    onClick={() => setEditedValue({ key, value })}
+                    onClick={() => setEditedKey(key)}
                   >
                     Edit
                   </button>
@@ -73,12 +82,12 @@ export function ValuesCard({
           </li>
         )}
       </PagedList>
-      {editedValue && (
+      {editedKey !== undefined && (
         <ValueEditor
-          initialValue={editedValue}
+          editedKey={editedKey}
           live={live}
-          showNotice={showNotice}
-          onClose={() => setEditedValue(undefined)}
+          onSaved={onSaved}
+          onClose={() => setEditedKey(undefined)}
         />
       )}
     </section>

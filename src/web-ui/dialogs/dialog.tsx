@@ -9,21 +9,48 @@ interface DialogProps {
   readonly id: string
   readonly title: ComponentChildren
   readonly onClose: () => void
+  /** Whether the dialog holds text that a stray click on the backdrop must not discard. */
+  readonly hasUnsavedInput?: boolean
   readonly children: ComponentChildren
 }
 
-export function Dialog({ id, title, onClose, children }: DialogProps): JSX.Element {
+export function Dialog({
+  id,
+  title,
+  onClose,
+  hasUnsavedInput,
+  children,
+}: DialogProps): JSX.Element {
   const dialogRef = useRef<HTMLDialogElement>(null)
-  useEffect(() => dialogRef.current!.showModal(), [])
+  const pressedRef = useRef<EventTarget | null>(null)
+  useEffect(() => {
+    const opener = document.activeElement as HTMLElement
+    const list = opener.closest('ul')
+    dialogRef.current!.showModal()
+
+    // The browser restores the focus only if the dialog is closed, and not if it is removed.
+    const restoreFocus = (): void => {
+      if (document.activeElement === document.body) (opener.isConnected ? opener : list)?.focus()
+    }
+    return () => queueMicrotask(restoreFocus)
+  }, [])
+
+  // Only the backdrop has the <dialog> element itself as its target, because the inner <div> covers
+  // the dialog's whole area. A text selection that ends on the backdrop is a click there too.
+  const closeIfOnBackdrop = ({ target }: MouseEvent): void => {
+    const isOnBackdrop = target === dialogRef.current && pressedRef.current === target
+    if (isOnBackdrop && !hasUnsavedInput) dialogRef.current!.close()
+  }
   return (
-    // Close the dialog when the user clicks the backdrop. Only backdrop clicks have the <dialog>
-    // element itself as their target, because the inner <div> covers the dialog's whole area.
     <dialog
       id={id}
       ref={dialogRef}
       aria-labelledby={`${id}-title`}
       onClose={onClose}
-      onClick={({ target }) => target === dialogRef.current && dialogRef.current!.close()}
+      onPointerDown={({ target }) => (pressedRef.current = target)}
+      onClickCapture={(event) => event.detail > 1 && ignore(event)}
+      onKeyDownCapture={(event) => event.repeat && event.key === 'Enter' && ignore(event)}
+      onClick={closeIfOnBackdrop}
     >
       <div>
         <h2 id={`${id}-title`}>
@@ -36,6 +63,15 @@ export function Dialog({ id, title, onClose, children }: DialogProps): JSX.Eleme
       </div>
     </dialog>
   )
+}
+
+/**
+ * The second click of a double click, or the repetition of a held key, would hit whatever the first
+ * one has made appear.
+ */
+function ignore(event: Event): void {
+  event.preventDefault()
+  event.stopPropagation()
 }
 
 export function ErrorMessage({
@@ -54,14 +90,21 @@ export function ErrorMessage({
 interface Action {
   /** The error message of the last action, if it failed. */
   readonly error: string | undefined
+  readonly isRunning: boolean
+  /** Does nothing while another action is running. */
   readonly runAction: (request: () => Promise<unknown>) => void
 }
 
 export function useAction(): Action {
   const [error, setError] = useState<string>()
+  const [isRunning, setRunning] = useState(false)
   const runAction: Action['runAction'] = (request) => {
+    if (isRunning) return
     setError(undefined)
-    request().catch(({ message }: Error) => setError(message))
+    setRunning(true)
+    void request()
+      .catch(({ message }: Error) => setError(message))
+      .finally(() => setRunning(false))
   }
-  return { error, runAction }
+  return { error, isRunning, runAction }
 }

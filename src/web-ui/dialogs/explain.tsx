@@ -7,7 +7,7 @@ import { useState } from 'preact/hooks'
 import { isCustomDevice } from '../../model/name.ts'
 import type { History } from '../../api/schemas.ts'
 import { useQuery } from '../api.ts'
-import { reportsWithoutRepetitions } from '../lamp-history.ts'
+import { listReports, listTurns } from '../lamp-history.ts'
 import type { LiveCluster } from '../live-cluster.ts'
 import { stateColourStyle, StateIcon, IsolatedText } from '../marks.tsx'
 import { formatTime, formatExpiryNote, formatShortTime, stateLabelOf } from '../format.ts'
@@ -16,6 +16,7 @@ import { LampSwitch } from './switch.tsx'
 
 const hourMs = 3_600_000
 const maxReportsShown = 200
+const entityIdPattern = /\b[\da-f]{2}(?::[\da-f]{2}){5}\b/g
 
 interface ExplainDialogProps {
   readonly device: string
@@ -63,11 +64,12 @@ export function ExplainDialog({ device, live, onClose }: ExplainDialogProps): JS
     <Dialog id="explain" title={title} onClose={onClose}>
       <ErrorMessage error={error} />
       {data && live.canWrite && isCustomDevice(device) && <LampSwitch explanation={data} />}
-      {data && <p class="rule">{data.rule}</p>}
+      {data && <p class="rule">{data.rule.replaceAll(entityIdPattern, live.nameOf)}</p>}
       <ul>
         {data?.entries.map(({ entity, name, value, time, status, counted, expiresAt }) => (
           <li key={entity} class={counted ? '' : 'ignored'}>
-            <StateIcon state={value} /> <b>{name}</b> <span>{stateLabelOf(value)}</span>
+            <StateIcon state={value} /> <b>{name === entity ? live.nameOf(entity) : name}</b>{' '}
+            <span>{stateLabelOf(value)}</span>
             <small>
               {time === 0
                 ? 'since before it joined'
@@ -78,7 +80,9 @@ export function ExplainDialog({ device, live, onClose }: ExplainDialogProps): JS
           </li>
         ))}
       </ul>
-      {historyResult.data && <Timeline history={historyResult.data} state={state} />}
+      {data && historyResult.data && (
+        <Timeline history={historyResult.data} state={state} isSwitch={data.setBy !== undefined} />
+      )}
     </Dialog>
   )
 }
@@ -90,9 +94,11 @@ export function ExplainDialog({ device, live, onClose }: ExplainDialogProps): JS
 function Timeline({
   history: { since, events },
   state,
+  isSwitch,
 }: {
   readonly history: History
   readonly state: unknown
+  readonly isSwitch: boolean
 }): JSX.Element {
   const start = Date.parse(since)
   const end = Date.now()
@@ -103,7 +109,8 @@ function Timeline({
   for (const { timestamp, after } of changes) {
     intervals.push({ from: Date.parse(timestamp), state: after })
   }
-  const reports = reportsWithoutRepetitions(events).reverse().slice(0, maxReportsShown)
+  const reports = (isSwitch ? listTurns : listReports)(events).reverse().slice(0, maxReportsShown)
+  const withdrawal = isSwitch ? 'withdrew it' : 'no longer reports it'
   return (
     <section id="history">
       <h3>
@@ -122,10 +129,10 @@ function Timeline({
         ))}
       </div>
       <ul>
-        {reports.map(({ timestamp, entityName, value }, index) => (
+        {reports.map(({ timestamp, server, value }, index) => (
           <li key={index}>
-            <time>{formatTime(timestamp)}</time> <b>{entityName}</b>{' '}
-            <span>{value === null ? 'no longer reports it' : stateLabelOf(value)}</span>
+            <time>{formatTime(timestamp)}</time> <b>{server}</b>{' '}
+            <span>{value === null ? withdrawal : stateLabelOf(value)}</span>
           </li>
         ))}
       </ul>

@@ -4,6 +4,7 @@
  */
 import type { JSX } from 'preact'
 import type { DeviceState } from '../../model/device-state.ts'
+import { featureOfLamp } from '../../model/user-features.ts'
 import type { Explanation } from '../../api/schemas.ts'
 import { sendRequest } from '../api.ts'
 import { StateIcon } from '../marks.tsx'
@@ -11,6 +12,19 @@ import { stateLabels } from '../format.ts'
 import { ErrorMessage, useAction } from './dialog.tsx'
 
 const offeredStates: readonly DeviceState[] = ['NOT_INUSE', 'INUSE', 'RINGING', 'BUSY']
+
+/**
+ * Returns the states to offer for a device, with their labels. The lamp of a feature has two states.
+ * DND is off as UNAVAILABLE, because NOT_INUSE would make an unreachable phone look free.
+ */
+function listChoices(device: string): (readonly [DeviceState, string])[] {
+  const feature = featureOfLamp(device)
+  if (feature === undefined) return offeredStates.map((state) => [state, stateLabels[state]])
+  return [
+    [feature.lampStates.off, 'Off'],
+    [feature.lampStates.on, 'On'],
+  ]
+}
 
 export function LampSwitch({ explanation }: { readonly explanation: Explanation }): JSX.Element {
   const { key, value, entries, setBy } = explanation
@@ -24,7 +38,7 @@ export function LampSwitch({ explanation }: { readonly explanation: Explanation 
   return (
     <>
       <div class="bar switch" role="group" aria-label="Switch the lamp">
-        {offeredStates.map((deviceState) => (
+        {listChoices(key).map(([deviceState, label]) => (
           <button
             type="button"
             class="pill"
@@ -34,7 +48,7 @@ export function LampSwitch({ explanation }: { readonly explanation: Explanation 
               runAction(() => sendRequest('setDeviceState', { key, query: { deviceState } }))
             }
           >
-            <StateIcon state={deviceState} /> {stateLabels[deviceState]}
+            <StateIcon state={deviceState} /> {label}
           </button>
         ))}
         {selectedState !== undefined && (

@@ -91,6 +91,14 @@ describe('the web UI of an office with 150 phones', () => {
     },
   )
 
+  fullTest('starts a new search at the top, with the lamps first on a phone', async () => {
+    const page = await openPage('', phone)
+    await page.evaluate("document.getElementById('field').scrollTo(0, 2000)")
+    await page.locator('#search').fill('1')
+
+    await expect.poll(async () => (await visibleTexts(page, '.lamp b'))[0]).toBe('PJSIP/100')
+  })
+
   test('adds, changes and deletes a value', async () => {
     const page = await openPage()
     const dialog = page.getByRole('dialog')
@@ -122,7 +130,7 @@ describe('the web UI of an office with 150 phones', () => {
     expect(await dialog.getByRole('alert').innerText()).toContain('write a family and a key')
 
     await dialog.getByLabel('Family and key').fill('cidname/4930100')
-    await expect.poll(() => dialog.innerText()).toContain('replaces its current value: Customer 0')
+    await expect.poll(() => dialog.innerText()).toContain('already has a value: Customer 0')
   })
 
   fullTest('switches a Custom: lamp, with a note if another server overrules it', async () => {

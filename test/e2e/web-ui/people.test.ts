@@ -9,6 +9,7 @@ import { hasPrerequisites } from '../../support/machine.ts'
 import { example, read } from '../../support/manual-pages.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
 import { NodeProcess } from '../../support/servers.ts'
+import { textsOf } from './browser.ts'
 
 const test = anyTest.runIf(hasPrerequisites('chromium'))
 
@@ -59,11 +60,6 @@ async function openPage(query = '', options: BrowserContextOptions = {}): Promis
   await page.locator('[data-person="104"][data-state=ONHOLD]').waitFor()
   await page.getByText('12 new messages').waitFor()
   return page
-}
-
-async function textsOf(page: Page, selector: string): Promise<string[]> {
-  const texts = await page.locator(selector).allInnerTexts()
-  return texts.map((text) => text.replaceAll(/\s+/g, ' ').trim())
 }
 
 describe('the view by person', () => {

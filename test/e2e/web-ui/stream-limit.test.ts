@@ -25,6 +25,7 @@ test.runIf(hasPrerequisites('chromium'))(
     await page.goto(served.loginUrl)
     await passSeconds(2)
     await page.getByRole('alert').getByText('64 event streams are open').waitFor()
+    expect(await page.locator('#values li').innerText()).toBe('Not known at the moment.')
 
     // The first poll may repeat the first attempt. After that, pauses of 5, 10, 20 and 40 seconds
     // leave room for three more attempts in a minute.
@@ -65,7 +66,9 @@ async function takeOverClock(page: Page): Promise<(seconds: number) => Promise<v
     do {
       countBefore = unanswered.size === 0 ? requestCount : undefined
       // Two round trips let the page read its responses, and send the requests that follow.
-      await page.evaluate(`fetch('/healthz').then(() => fetch('/healthz')).then(() => {})`)
+      await page.evaluate(
+        `fetch(location.origin + '/healthz').then(() => fetch(location.origin + '/healthz')).then(() => {})`,
+      )
     } while (requestCount !== countBefore)
   }
 

@@ -304,7 +304,7 @@ describe('the web UI', () => {
         alpha.url + url.replace('/phones/', '/'),
         { method, headers: forwarded },
         (response) => {
-          proxyResponse.writeHead(response.statusCode!, response.headers)
+          proxyResponse.writeHead(response.statusCode!, response.rawHeaders)
           response.pipe(proxyResponse)
         },
       )

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import type { DeviceState } from '../../../src/index.ts'
+import { deviceStates, type DeviceState } from '../../../src/index.ts'
+import { abbreviateName } from '../../../src/web-ui/format.ts'
 import { statusesOf, type PersonStatus } from '../../../src/web-ui/person-status.ts'
 import { PhoneBook } from '../../../src/web-ui/phone-book.ts'
 import { createSearchFilter } from '../../../src/web-ui/search.ts'
@@ -38,6 +39,8 @@ describe('the lamp of a person', () => {
     [{ 'SIP/12': 'NOT_INUSE', 'Queue:help_pause_SIP/12': 'INUSE' }, {}, 'NOT_INUSE, Paused'],
     [{ 'SIP/12': 'NOT_INUSE', 'Queue:help_pause_SIP/12': 'NOT_INUSE' }, {}, 'NOT_INUSE'],
     [{ 'SIP/12': 'NOT_INUSE', 'Custom:QUEUE12*400': 'INUSE' }, {}, 'NOT_INUSE'],
+    [{ 'SIP/12': 'UNAVAILABLE', 'Custom:DND12': 'NOT_INUSE' }, {}, 'UNAVAILABLE'],
+    [{ 'SIP/12': 'INUSE', 'Custom:DND12': 'BUSY' }, {}, 'BUSY, On a call, Do not disturb'],
     [{ 'IAX2/12': 'UNKNOWN' }, {}, 'NOT_INUSE'],
     [{ 'SCCP/12': 'INUSE', 'Custom:DND12': 'NOT_INUSE' }, {}, 'INUSE'],
     [{ 'Custom:CF12': 'BUSY' }, {}, 'UNAVAILABLE, Forwarding'],
@@ -117,7 +120,19 @@ describe('the phone book', () => {
 })
 
 describe('the search', () => {
-  const names = ['Inés', 'Jorg', 'Søren', 'Łukasz', 'Weiß', 'İpek', 'Вера']
+  const names = [
+    'Inés',
+    'Jorg',
+    'Søren',
+    'Łukasz',
+    'Weiß',
+    'İpek',
+    'Вера',
+    'D’Arcy',
+    'Ben Carter',
+    'cidname/0305550101',
+    'cidname/+49305550102',
+  ]
 
   test.for([
     ['ines', 'Inés'],
@@ -128,8 +143,47 @@ describe('the search', () => {
     ['weiss', 'Weiß'],
     ['ipek', 'İpek'],
     ['вера', 'Вера'],
+    ["d'arcy", 'D’Arcy'],
+    ['carter, ben', 'Ben Carter'],
+    ['(030) 555-0101', 'cidname/0305550101'],
+    ['cidname/030/555 0101', 'cidname/0305550101'],
+    ['+49 (0)30 555-0102', 'cidname/+49305550102'],
   ] as const)('for %s finds %s', ([text, expected]) => {
     const search = createSearchFilter(text)
     expect(names.filter((name) => search({ names: [name] }))).toEqual([expected])
   })
+
+  test.for([
+    ['ringing', ['RINGING', 'RINGINUSE']],
+    ['in use', ['INUSE', 'RINGINUSE']],
+    ['Ringing, in use', ['RINGINUSE']],
+    ['idle', ['NOT_INUSE']],
+    ['not in use', ['NOT_INUSE']],
+  ] as const)('for %s finds the states %j', ([text, expected]) => {
+    const search = createSearchFilter(text)
+    expect(deviceStates.filter((state) => search({ names: [], state }))).toEqual(expected)
+  })
+
+  test('matches a note only at the beginning of a word', () => {
+    const person = { names: ['Jo'], labels: ['Forwarding'] }
+    expect(['forward', 'Ward'].map((text) => createSearchFilter(text)(person))).toEqual([
+      true,
+      false,
+    ])
+  })
+})
+
+test('the map tells long names apart', () => {
+  const names = [
+    'pbx-frankfurt-main-01.example.com',
+    'pbx-frankfurt-main-02.example.com',
+    'pbx-frankfurt-east',
+    'voicemail.example.com',
+  ]
+  expect(names.map((name) => abbreviateName(name, names))).toEqual([
+    'pbx-…ain-01.e…',
+    'pbx-…ain-02.e…',
+    'pbx-…furt-eas…',
+    'voicemail.exa…',
+  ])
 })

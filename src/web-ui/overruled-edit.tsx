@@ -1,0 +1,54 @@
+/**
+ * The banner that tells a user that a write on another server has replaced her edit of a shared
+ * value. A node cannot refuse such an edit, because the other write may reach it much later.
+ */
+import type { JSX } from 'preact'
+import { useQuery } from './api.ts'
+import { describeContent } from './format.ts'
+import type { LiveCluster } from './live-cluster.ts'
+import { IsolatedText } from './marks.tsx'
+import type { KeyContent } from './value-edits.ts'
+
+interface OverruledEditProps {
+  readonly edit: KeyContent
+  readonly live: LiveCluster
+  readonly onDismiss: () => void
+}
+
+export function OverruledEdit({ edit, live, onDismiss }: OverruledEditProps): JSX.Element | null {
+  const { key } = edit
+  const { states, node, connection } = live
+  const { data } = useQuery(
+    'explain',
+    { key, query: { channel: 'shared_db' } },
+    {
+      resetKey: JSON.stringify(edit),
+      refreshOn: [
+        states.stateOf('shared_db').get(key)?.value,
+        states.expiries.get(key),
+        connection,
+      ],
+    },
+  )
+  if (data?.setBy === undefined || data.setBy === node?.entity) return null
+
+  const current = {
+    value: (data.value ?? undefined) as string | undefined,
+    expiresAt: data.expiresAt,
+  }
+  const expiryShiftMs = Math.abs((current.expiresAt ?? 0) - (edit.expiresAt ?? 0))
+  if (current.value === edit.value && expiryShiftMs < 60_000) return null
+
+  const change = edit.value === undefined ? 'deleted it' : `saved "${edit.value}"`
+  return (
+    <p role="alert" class="banner" data-tone="warn">
+      <b>Your change was replaced</b>{' '}
+      <IsolatedText>
+        {`${key} was changed on ${live.nameOf(data.setBy)}, after you ${change}. ${describeContent(current)}`}
+      </IsolatedText>{' '}
+      <button type="button" onClick={onDismiss}>
+        Dismiss
+      </button>
+    </p>
+  )
+}

@@ -1,0 +1,176 @@
+/** Tests what the web UI says about servers that report the same lamp, stop, die or join. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import type { Page } from 'playwright-core'
+import { describe, expect, onTestFinished, test } from 'vitest'
+import { formatConditions } from '../../../src/model/condition.ts'
+import { fullTest } from '../../support/full-level.ts'
+import { hasPrerequisites } from '../../support/machine.ts'
+import { NodeWithApi, skipSearchForServers } from '../../support/served-node.ts'
+import { NodeProcess } from '../../support/servers.ts'
+import { textsOf, useBrowser } from './browser.ts'
+
+skipSearchForServers()
+const openPage = useBrowser()
+
+function createDataDirectory(): string {
+  const directory = mkdtempSync(join(tmpdir(), 'lampfield-data-'))
+  onTestFinished(() => rmSync(directory, { recursive: true, force: true }))
+  return directory
+}
+
+const filterOf = (page: Page): Promise<unknown> =>
+  page.evaluate("getComputedStyle(document.querySelector('.field')).filter")
+
+describe.runIf(hasPrerequisites('chromium'))('the web UI', () => {
+  test('names the server whose report decides a lamp, whenever the page was opened', async () => {
+    await using pbx1 = await NodeWithApi.start('pbx1')
+    await using pbx2 = await NodeWithApi.start('pbx2', [pbx1])
+    const url = `${pbx1.loginUrl}/?group=server&search=PJSIP`
+    const earlyPage = await openPage(url)
+    const report = async ({ node }: NodeWithApi, state: 'INUSE' | 'RINGING' | 'NOT_INUSE') => {
+      await node.set('device_state', 'PJSIP/100', state)
+      await node.settled()
+    }
+
+    await report(pbx1, 'INUSE')
+    await report(pbx2, 'RINGING')
+    await report(pbx2, 'NOT_INUSE')
+    for (const page of [earlyPage, await openPage(url)]) {
+      await expect
+        .poll(() => textsOf(page, '#feed li > span'))
+        .toEqual([
+          'PJSIP/100 In use pbx1',
+          'PJSIP/100 Ringing, in use pbx2',
+          'PJSIP/100 In use pbx1',
+        ])
+      expect(await textsOf(page, '#field > h3')).toEqual(['pbx1 1'])
+    }
+
+    // The lamp passes to pbx2 without a change of its state.
+    await report(pbx2, 'INUSE')
+    await report(pbx1, 'NOT_INUSE')
+    await expect.poll(() => textsOf(earlyPage, '#field > h3')).toEqual(['pbx2 1'])
+  })
+
+  test('keeps the people of a stopped server, and lists only the turns of a switch', async () => {
+    const options = { latestDevices: ['Custom:night'] }
+    await using pbx2 = await NodeWithApi.start('pbx2', [], {}, options)
+    await using pbx1 = await NodeWithApi.start(
+      'pbx1',
+      [pbx2],
+      {},
+      { ...options, dataDirectory: createDataDirectory() },
+    )
+    await pbx1.node.set('shared_db', 'cidname/101', 'Ann')
+    await pbx1.node.set('device_state', 'PJSIP/101', 'INUSE')
+    await pbx1.node.set('mwi', '101@default', { newMessages: 2, oldMessages: 0 })
+    await pbx1.node.set('device_state', 'Custom:night', 'INUSE')
+    await pbx1.node.settled()
+    await pbx2.node.set('device_state', 'Custom:night', 'NOT_INUSE')
+    await pbx2.node.settled()
+
+    await pbx1.node.stop()
+    const page = await openPage(`${pbx2.loginUrl}/?group=person`)
+    await expect
+      .poll(() => textsOf(page, '.lamp.past'))
+      .toEqual([expect.stringMatching(/^Ann 101 · Last known at .* 2 new messages$/)])
+
+    await pbx1.node.start()
+    await pbx1.node.set('device_state', 'PJSIP/101', 'NOT_INUSE')
+    await page.locator('[data-person="101"]:not(.past)').waitFor()
+    await page.locator('[data-device="Custom:night"]').click()
+    await expect
+      .poll(async () => (await textsOf(page, '#history li')).map((line) => line.slice(9)))
+      .toEqual(['pbx2 Not in use', 'pbx1 In use'])
+  })
+
+  test('turns DND off without making an unreachable person look free', async () => {
+    await using pbx1 = await NodeWithApi.start('pbx1')
+    await pbx1.node.set('shared_db', 'cidname/101', 'Ann')
+    await pbx1.node.set('device_state', 'PJSIP/101', 'UNAVAILABLE')
+    await pbx1.node.set('device_state', 'Custom:DND101', 'BUSY')
+    const page = await openPage(`${pbx1.loginUrl}/?group=person`)
+
+    await page.locator('[data-person="101"]').click()
+    await page.getByRole('button', { name: 'Custom:DND101' }).click()
+    await page.getByRole('button', { name: 'Off' }).click()
+
+    await page.locator('[data-person="101"][data-state=UNAVAILABLE]').waitFor()
+    expect(pbx1.node.get('device_state', 'Custom:DND101')).toBe('UNAVAILABLE')
+  })
+
+  test('marks a restart, and then offers to forget a missing server', async (t) => {
+    const nodeOptions = { dataDirectory: createDataDirectory() }
+    const first = await NodeWithApi.start('pbx1', [], {}, nodeOptions)
+    const pbx3 = await NodeProcess.start(t, {
+      name: 'pbx3',
+      entityId: '02:00:00:00:00:03',
+      peers: first.node.addresses(),
+    })
+    await pbx3.run(async ({ node }) => {
+      await node.set('device_state', 'PJSIP/300', 'INUSE')
+      for (const mailbox of ['300@default', '300@device', '301@default']) {
+        await node.set('mwi', mailbox, { newMessages: 1, oldMessages: 0 })
+      }
+    })
+    const page = await openPage(first.loginUrl)
+    await page.locator('#mailboxes li', { hasText: '301@default' }).waitFor()
+    pbx3.signal('SIGKILL')
+    const banner = page.getByRole('alert').filter({ hasText: '1 server is unreachable' })
+    await banner.waitFor()
+    const [remedy] = formatConditions(first.node.conditions())
+    expect(await banner.innerText()).toContain(remedy)
+
+    const port = Number(new URL(first.url).port)
+    await first[Symbol.asyncDispose]()
+    await expect.poll(() => filterOf(page)).toBe('grayscale(1)')
+    expect(await textsOf(page, '#values li')).toEqual(['Not known at the moment.'])
+
+    await using second = await NodeWithApi.start('pbx1', [], {}, nodeOptions)
+    await second.server.configureHttp({ host: '127.0.0.1', port })
+    await page.locator('#feed').getByText('Events before this time are missing').waitFor()
+    await page.locator('#servers li', { hasText: 'pbx3 missing' }).waitFor()
+    await page.locator('.page.live [data-device="PJSIP/300"].past').waitFor()
+    expect(await textsOf(page, '#mailboxes li > small')).toEqual(['pbx3', 'pbx3'])
+
+    await page.getByRole('button', { name: 'Forget pbx3' }).click()
+    await page.getByText('deletes the voicemail counts of 2 mailboxes').waitFor()
+    await page.getByRole('dialog').getByRole('button', { name: 'Forget pbx3' }).click()
+    await banner.waitFor({ state: 'detached' })
+    expect(second.node.list('mwi')).toEqual([])
+  })
+
+  fullTest('greys its lamps when the token is replaced', async () => {
+    await using pbx1 = await NodeWithApi.start('pbx1')
+    const page = await openPage(pbx1.loginUrl)
+    expect(await filterOf(page)).toBe('none')
+
+    const tokenFile = join(pbx1.directory, 'other-token')
+    writeFileSync(tokenFile, 'the-other-token-is-secret', { mode: 0o600 })
+    const port = Number(new URL(pbx1.url).port)
+    await pbx1.server.configureHttp({ host: '127.0.0.1', port, tokenFile })
+
+    await page.getByRole('button', { name: 'Log in again' }).waitFor()
+    expect(await filterOf(page)).toBe('grayscale(1)')
+    const refusal = await fetch(pbx1.url, { headers: { accept: 'text/html' } })
+    expect(await refusal.text()).toMatch(/^The token is missing or wrong/)
+  })
+
+  test('agrees with the check soon after a difference has ended', async () => {
+    await using pbx1 = await NodeWithApi.start('pbx1')
+    await using pbx2 = await NodeWithApi.start('pbx2', [pbx1])
+    const page = await openPage(pbx1.loginUrl)
+    // This is what the check reports while a new server is fetching the values.
+    const findings = ["its lasting values in shared_db differ from this node's"]
+    const members = [{ entity: pbx2.node.entity, name: 'pbx2', verdict: 'differs', findings }]
+    const json = { agreed: false, members, alarms: [], notes: [] }
+    await page.route('**/check', (route) => route.fulfill({ json }))
+    await page.locator('#agreement').click()
+    await page.locator('#agreement', { hasText: 'Servers differ' }).waitFor()
+
+    await page.unroute('**/check')
+    await page.locator('#agreement', { hasText: '2 servers agree' }).waitFor({ timeout: 8000 })
+  })
+})
