@@ -21,6 +21,6 @@ test('a client notices a restart of the daemon, although it has not received an 
     dataDirectory: served.directory,
   })
   expect((await events.next()).value).toEqual({ type: 'reset' })
-  expect(await restarted.client.stats()).toMatchObject({ event_streams: 1 })
+  expect((await served.client.node()).name).toBe(restarted.node.name)
   abortController.abort()
 })
