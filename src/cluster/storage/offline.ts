@@ -13,7 +13,7 @@ export interface StoredWrite {
   readonly time: number
 }
 
-/** Lists the directories of the store. A store of release 0.1 is followed by its migrated copy. */
+/** Lists the directories of the store. A store in the first format is followed by its migrated copy. */
 export function storeDirectoriesIn(dataDirectory: string): string[] {
   const store = join(dataDirectory, 'store')
   return [store, `${store}-${storeFormat}`].filter((directory) => existsSync(directory))
