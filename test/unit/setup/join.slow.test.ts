@@ -16,6 +16,7 @@ import {
 } from 'node:fs'
 import { homedir } from 'node:os'
 import { join } from 'node:path'
+import { createNode } from 'lampfield'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { readClusterKeys } from '../../../src/daemon/configuration/cluster-key.ts'
 import { readConfiguration } from '../../../src/daemon/configuration/configuration.ts'
@@ -287,6 +288,20 @@ describe('join', () => {
     expect(await cli(['join', encodedInvitation, ...flags])).toMatchObject({ code: 0, err: '' })
 
     await cli(['set', 'Custom:night', 'INUSE', '--data-dir', data])
+    expect(await cli(['join', encodedInvitation, ...flags])).toMatchObject({
+      code: 1,
+      err: expect.stringContaining('1 key (Custom:night)'),
+    })
+  })
+
+  test('needs an answer for a switch that has only its initial value', async () => {
+    const { data, flags } = createServerFiles()
+    const options = { dataDirectory: data, mdns: false, listen: ['127.0.0.1:0'] }
+    await using node = createNode({ ...options, latestDevices: ['Custom:night*'] })
+    await node.start()
+    await node.set('device_state', 'Custom:night', 'INUSE', { time: 0 })
+    await node.stop()
+
     expect(await cli(['join', encodedInvitation, ...flags])).toMatchObject({
       code: 1,
       err: expect.stringContaining('1 key (Custom:night)'),
