@@ -32,7 +32,7 @@ async function createSites(t: TestContext, { nat = true } = {}) {
 async function startServers(
   t: TestContext,
   { host, link }: { host: string; link: WanLink },
-  { peers = [officeAddress], listen = [] as string[] } = {},
+  { peers = [officeAddress], listen }: { peers?: string[]; listen?: string[] } = {},
 ) {
   const servers = [
     await NodeProcess.start(t, { host, name: 'office', clusterKey, listen }),
