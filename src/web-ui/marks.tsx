@@ -34,11 +34,16 @@ export const IsolatedText = ({ children }: { readonly children: string }): JSX.E
 export const DisplayName = ({ name }: { readonly name: string }): JSX.Element | null =>
   name === '' ? null : <bdi class="name">{name}</bdi>
 
-export const Notes = ({ notes }: { readonly notes: readonly Note[] }): JSX.Element => (
+interface NotesProps {
+  readonly notes: readonly Note[]
+  readonly isShort?: boolean
+}
+
+export const Notes = ({ notes, isShort }: NotesProps): JSX.Element => (
   <>
-    {notes.map(({ kind, text }) => (
+    {notes.map(({ kind, text, shortText = text }) => (
       <Fragment key={kind}>
-        <span class={`note ${kind}`}>{text}</span>{' '}
+        <span class={`note ${kind}`}>{isShort ? shortText : text}</span>{' '}
       </Fragment>
     ))}
   </>

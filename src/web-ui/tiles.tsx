@@ -37,7 +37,11 @@ export function Lamp({ tile, isDense, isActive, position, onClick }: LampProps):
       onClick={onClick}
     >
       <StateIcon state={value} />
-      {isPerson ? <PersonLabel tile={tile} /> : <DeviceLabel tile={tile} isDense={isDense} />}
+      {isPerson ? (
+        <PersonLabel tile={tile} isDense={isDense} />
+      ) : (
+        <DeviceLabel tile={tile} isDense={isDense} />
+      )}
     </div>
   )
 }
@@ -51,12 +55,12 @@ function summarize(tile: Tile): string {
   return sentences.join('. ')
 }
 
-interface DeviceLabelProps {
-  readonly tile: DeviceTile
+interface LabelProps<Subject extends Tile> {
+  readonly tile: Subject
   readonly isDense: boolean
 }
 
-const DeviceLabel = ({ tile, isDense }: DeviceLabelProps): JSX.Element => (
+const DeviceLabel = ({ tile, isDense }: LabelProps<DeviceTile>): JSX.Element => (
   <span>
     {!isDense && <DisplayName name={tile.name} />}
     <b>
@@ -66,12 +70,13 @@ const DeviceLabel = ({ tile, isDense }: DeviceLabelProps): JSX.Element => (
   </span>
 )
 
-const PersonLabel = ({ tile }: { readonly tile: PersonTile }): JSX.Element => (
+const PersonLabel = ({ tile, isDense }: LabelProps<PersonTile>): JSX.Element => (
   <span>
     <DisplayName name={tile.person.name} />{' '}
     <span class="details">
       <IsolatedText>{tile.person.number}</IsolatedText>
-      <span class="state"> · {formatLampState(tile.lampState)}</span> <Notes notes={tile.notes} />
+      <span class="state"> · {formatLampState(tile.lampState)}</span>{' '}
+      <Notes notes={tile.notes} isShort={isDense} />
     </span>
   </span>
 )

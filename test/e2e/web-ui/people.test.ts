@@ -58,7 +58,7 @@ async function openPage(query = '', options: BrowserContextOptions = {}): Promis
   const page = await browser.newPage(options)
   await page.goto(`${pbx1.loginUrl}/${wallQuery}${query}`)
   await page.locator('[data-person="104"][data-state=ONHOLD]').waitFor()
-  await page.getByText('12 new messages').waitFor()
+  await page.locator('.note', { hasText: '12 new' }).waitFor()
   return page
 }
 
@@ -121,14 +121,14 @@ describe('the view by person', () => {
     { density: 'normal', colorScheme: 'light', width: 320 },
     { density: 'dense', colorScheme: 'dark', width: 1920 },
   ] as const)(
-    'fits a name of 24 letters and is accessible at $width pixels',
+    'fits a name of 24 letters with all its notes, and is accessible at $width pixels',
     async ({ density, colorScheme, width }) => {
       await using page = await openPage(`&density=${density}`, {
         colorScheme,
         viewport: { width, height: 900 },
       })
       const overflowing =
-        await page.evaluate(`[...document.querySelectorAll('body, .lamp, .lamp .name')]
+        await page.evaluate(`[...document.querySelectorAll('body, .lamp, .lamp :is(.name, .details, .note)')]
       .filter((box) => box.scrollWidth > box.clientWidth || box.scrollHeight > box.clientHeight + 1)
       .map((box) => box.innerText)`)
       expect(overflowing).toEqual([])
