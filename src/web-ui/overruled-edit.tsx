@@ -15,6 +15,10 @@ interface OverruledEditProps {
   readonly onDismiss: () => void
 }
 
+/** The banners are out of sight for a user who has scrolled down to the values. */
+const scrollIntoView = (banner: HTMLElement | null): void =>
+  banner?.scrollIntoView({ block: 'center' })
+
 export function OverruledEdit({ edit, live, onDismiss }: OverruledEditProps): JSX.Element | null {
   const { key } = edit
   const { states, node, connection } = live
@@ -41,7 +45,7 @@ export function OverruledEdit({ edit, live, onDismiss }: OverruledEditProps): JS
 
   const change = edit.value === undefined ? 'deleted it' : `saved "${edit.value}"`
   return (
-    <p role="alert" class="banner" data-tone="warn">
+    <p role="alert" class="banner" data-tone="warn" ref={scrollIntoView}>
       <b>Your change was replaced</b>{' '}
       <IsolatedText>
         {`${key} was changed on ${live.nameOf(data.setBy)}, after you ${change}. ${describeContent(current)}`}

@@ -37,7 +37,7 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
 
   test('refuses to replace a change that the user has not seen, and shows it', async () => {
     await pbx1.client.putValue('desk/1', 'first')
-    const page = await openPage(pbx1.loginUrl)
+    const page = await openPage(pbx1.loginUrl, { viewport: { width: 1280, height: 600 } })
     await edit(page, 'desk/1', 'mine')
 
     await pbx1.client.deleteValue('desk/1')
@@ -63,9 +63,12 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
       expiresAt: expect.any(Number),
     })
 
+    await page.locator('#hints').scrollIntoViewIfNeeded()
     await pbx2.node.settled()
     await pbx2.client.putValue('desk/1', 'later')
     await waitForAlert(page, /desk\/1 was changed on pbx2, after you saved "mine".*"later"/)
+    const banner = await page.getByRole('alert').boundingBox()
+    expect(banner!.y).toBeGreaterThan(0)
   })
 
   test('keeps, changes and removes an expiry', async () => {
