@@ -16,6 +16,7 @@ import {
 import { join } from 'node:path'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { fullDescribe, fullTest } from '../../support/full-level.ts'
+import { sharedKeyFile } from '../../support/home.ts'
 import { createHosts, ip } from '../../support/lan.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { example, root } from '../../support/manual-pages.ts'
@@ -333,6 +334,7 @@ describe('a peer is found by its name without getent', () => {
       flags.has('--permission') ? '--permission' : '--experimental-permission',
       ...(flags.has('--allow-net') ? ['--allow-net'] : []),
       `--allow-fs-read=${root}/*`,
+      `--allow-fs-read=${sharedKeyFile()}`,
       '--no-warnings',
     ]
     await findByName(t, await NodeProcess.start(t, { host: localHost, nodeFlags }), remoteHost)

@@ -66,7 +66,7 @@ describe('the log', () => {
     await cluster.pass(100)
 
     expect(a.node.stats()['dropped_undecodable']).toBe(1000)
-    expect(lines.filter((line) => line.includes('dropped a message'))).toHaveLength(30)
+    expect(lines.filter((line) => line.includes('dropped a message'))).toHaveLength(3)
   })
 })
 
