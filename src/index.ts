@@ -5,7 +5,7 @@
  * @packageDocumentation
  */
 
-export { createNode, Node, type NodeStatus } from './cluster/node.ts'
+export { createNode, Node, type NodeStatus } from './engine/node.ts'
 export type {
   LeaderOptions,
   RoundTripOptions,
@@ -14,17 +14,17 @@ export type {
   StopOptions,
   WaitOptions,
   WatchOptions,
-} from './cluster/node-arguments.ts'
-export type { ChannelOption, NodeOptions } from './cluster/options.ts'
-export type * from './cluster/views.ts'
-export type { WatchedChange } from './cluster/watch.ts'
-export { type ListenerOptions, type NodeEvent, TypedEventTarget } from './cluster/event-target.ts'
-export type { Cancel } from './cluster/abort.ts'
-export type { Clock } from './cluster/clock.ts'
-export { pinoLog, type Log, type PinoLike } from './cluster/log.ts'
-export type { Identity } from './cluster/network/identity.ts'
-export type { Network, NetworkHandlers } from './cluster/network/network.ts'
-export type { Storage } from './cluster/storage/storage.ts'
+} from './engine/node-arguments.ts'
+export type { ChannelOption, NodeOptions } from './engine/options.ts'
+export type * from './engine/views.ts'
+export type { WatchedChange } from './engine/watch.ts'
+export { type ListenerOptions, type NodeEvent, TypedEventTarget } from './engine/event-target.ts'
+export type { Cancel } from './engine/abort.ts'
+export type { Clock } from './engine/clock.ts'
+export { pinoLog, type Log, type PinoLike } from './engine/log.ts'
+export type { Identity } from './engine/network/identity.ts'
+export type { Network, NetworkHandlers } from './engine/network/network.ts'
+export type { Storage } from './engine/storage/storage.ts'
 export {
   defineChannel,
   type AnyChannel,
@@ -35,12 +35,12 @@ export {
   type StandardSchema,
   type SummaryOf,
   type ValueOf,
-} from './model/channel.ts'
-export type { Condition, ConditionKind, Severity } from './model/condition.ts'
-export { deviceStates, type DeviceState } from './model/device-state.ts'
-export type { EntityId } from './model/entity-id.ts'
-export { LampfieldError, type ErrorCode } from './model/error.ts'
-export type { MailboxCounts } from './model/mailbox.ts'
+} from './engine/model/channel.ts'
+export type { Condition, ConditionKind, Severity } from './engine/model/condition.ts'
+export { deviceStates, type DeviceState } from './pbx/states/device-state.ts'
+export type { EntityId } from './engine/model/entity-id.ts'
+export { LampfieldError, type ErrorCode } from './engine/model/error.ts'
+export type { MailboxCounts } from './pbx/states/mailbox.ts'
 export {
   deviceStateReducer,
   isFiniteNumber,
@@ -53,4 +53,4 @@ export {
   type Entries,
   type Entry,
   type Reducer,
-} from './model/reducer.ts'
+} from './engine/model/reducer.ts'

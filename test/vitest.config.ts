@@ -72,7 +72,7 @@ const config: ViteUserConfig = defineConfig({
     maxWorkers: 2,
     coverage: {
       include: ['src/**/*.ts'],
-      exclude: ['src/web-ui', 'src/packaging'],
+      exclude: ['src/app/web-ui', 'src/packaging'],
       reportsDirectory: '.coverage',
       reporter: ['text-summary', 'html', 'json'],
       reportOnFailure: true,

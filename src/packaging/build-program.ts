@@ -14,5 +14,9 @@ const { interpreter, ...options } = parseArgs({
   },
 }).values
 
-await build({ ...programBuildOptions(interpreter), ...options, entryPoints: ['src/cli/main.ts'] })
+await build({
+  ...programBuildOptions(interpreter),
+  ...options,
+  entryPoints: ['src/app/cli/main.ts'],
+})
 chmodSync(join(options.outdir, 'main.js'), 0o755)

@@ -50,7 +50,7 @@ const minLicenceTextLength = 650
 async function findBundledPackageDirectories(): Promise<string[]> {
   const { metafile } = await build({
     absWorkingDir: repositoryRoot,
-    entryPoints: ['src/cli/main.ts', 'src/web-ui/main.tsx'],
+    entryPoints: ['src/app/cli/main.ts', 'src/app/web-ui/main.tsx'],
     bundle: true,
     platform: 'node',
     format: 'esm',

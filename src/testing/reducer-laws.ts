@@ -1,6 +1,6 @@
 /** A property-based test that applications can run on their own reducers. */
 import assert from 'node:assert/strict'
-import type { Entries, Entry, Reducer } from '../model/reducer.ts'
+import type { Entries, Entry, Reducer } from '../engine/model/reducer.ts'
 import { seededRandom } from './virtual-clock.ts'
 import { entityIdOf } from './virtual-cluster.ts'
 

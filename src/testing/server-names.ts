@@ -3,7 +3,7 @@
  * server, and the test would pass without it. An unknown name is valid, because its server can be
  * added later.
  */
-import { invalidArgument } from '../model/error.ts'
+import { invalidArgument } from '../engine/model/error.ts'
 
 /** Matches the names that `VirtualCluster.add` gives to servers. */
 const defaultNamePattern = /^server\d+$/

@@ -1,8 +1,8 @@
 /**
- * Simulates when a node sends mDNS packets, as `cluster/network/discovery` does. Only a faithful
+ * Simulates when a node sends mDNS packets, as `engine/network/discovery` does. Only a faithful
  * network uses this. See `VirtualLan.isFaithful`.
  */
-import { every, type Clock } from '../cluster/clock.ts'
+import { every, type Clock } from '../engine/clock.ts'
 
 /** The time from the start of a node until its first packets. */
 const startDelayMs = { min: 50, max: 200 }

@@ -3,7 +3,7 @@
  * a simulated history, with timestamps. A pure refactoring of the engine leaves the hash unchanged.
  */
 import { createHash } from 'node:crypto'
-import type { Node } from '../../src/cluster/node.ts'
+import type { Node } from '../../src/engine/node.ts'
 import { VirtualServer } from '../../src/testing/virtual-cluster.ts'
 import { VirtualNetwork } from '../../src/testing/virtual-network.ts'
 

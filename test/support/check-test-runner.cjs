@@ -3,7 +3,7 @@
  * and 22.0 to 22.11, `npm ci` leaves out the native module that Vite needs. Vite does load there if a
  * later Node.js has installed it, so try it instead of judging by the version alone.
  */
-require('../../src/cli/check-node.cjs')
+require('../../src/app/cli/check-node.cjs')
 
 var found = process.versions.node
 var isUnsupportedByVite = /^(21|22\.(\d|1[01]))\./.test(found)

@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { openSync } from 'node:fs'
 import { PassThrough, Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
-import { run } from '../../src/cli/program.ts'
+import { run } from '../../src/app/cli/program.ts'
 import { bundle } from './bundle.ts'
 import { presetHttpToken } from './http-token.ts'
 import { until } from './wait.ts'
@@ -55,7 +55,7 @@ export async function startNode(
 ): Promise<DaemonProcess> {
   if (flags.includes('--http')) presetHttpToken(dataDirectory)
   const args = [
-    await bundle('src/cli/main.ts'),
+    await bundle('src/app/cli/main.ts'),
     'start',
     '--data-dir',
     dataDirectory,

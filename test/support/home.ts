@@ -6,7 +6,7 @@
 import { existsSync, mkdtempSync, rmSync } from 'node:fs'
 import { homedir, tmpdir, userInfo } from 'node:os'
 import { join } from 'node:path'
-import { defaultKeyFileName, readDefaultKeys } from '../../src/cluster/network/default-key.ts'
+import { defaultKeyFileName, readDefaultKeys } from '../../src/engine/network/default-key.ts'
 
 /** Returns the environment for a child that must not see the settings of whoever runs the tests. */
 export const bareEnv = (): NodeJS.ProcessEnv => ({

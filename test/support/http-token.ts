@@ -1,6 +1,6 @@
 /** A known HTTP token for the nodes of tests, and the ways to send it. */
 import { mkdirSync, writeFileSync } from 'node:fs'
-import { generatedTokenFileIn } from '../../src/api/token.ts'
+import { generatedTokenFileIn } from '../../src/app/api/token.ts'
 
 export const httpToken = 'the-http-token-of-the-tests'
 export const tokenHeader = { authorization: `Bearer ${httpToken}` }

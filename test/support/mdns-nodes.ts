@@ -2,18 +2,18 @@
  * A script that runs the mDNS discovery of many nodes in one process, as if they were all connected
  * to each other. Its argument is the number of nodes. It prints a line once all have started.
  */
-import '../../src/cluster/network/workarounds/compat-node-20.ts'
+import '../../src/engine/network/workarounds/compat-node-20.ts'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { start } from '@libp2p/interface'
 import type { MulticastDNSComponents } from '@libp2p/mdns'
 import { createLibp2p } from 'libp2p'
-import { systemClock } from '../../src/cluster/clock.ts'
-import { silentLog } from '../../src/cluster/log.ts'
-import { createIdentity } from '../../src/cluster/network/identity.ts'
-import { MdnsSupplement } from '../../src/cluster/network/discovery/mdns-supplement.ts'
-import { Mdns } from '../../src/cluster/network/discovery/mdns.ts'
-import { protocolsOf } from '../../src/cluster/network/protocols.ts'
-import { Telemetry } from '../../src/cluster/telemetry.ts'
+import { systemClock } from '../../src/engine/clock.ts'
+import { silentLog } from '../../src/engine/log.ts'
+import { createIdentity } from '../../src/engine/network/identity.ts'
+import { MdnsSupplement } from '../../src/engine/network/discovery/mdns-supplement.ts'
+import { Mdns } from '../../src/engine/network/discovery/mdns.ts'
+import { protocolsOf } from '../../src/engine/network/protocols.ts'
+import { Telemetry } from '../../src/engine/telemetry.ts'
 
 const count = Number(process.argv[2])
 const { services } = await createLibp2p({

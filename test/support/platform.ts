@@ -1,4 +1,4 @@
-import { isWindows } from '../../src/user-io/platform.ts'
+import { isWindows } from '../../src/app/user-io/platform.ts'
 
 /** Exits with one line on Windows, which lacks the shell, signals and file modes that tests use. */
 export function assertPlatformIsSupported(): void {

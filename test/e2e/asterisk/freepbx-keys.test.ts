@@ -3,8 +3,8 @@
  * locally, with no configuration beyond `lampfield asterisk setup`.
  */
 import { afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { parseDeviceState } from '../../../src/model/device-state.ts'
-import { extensionStateOf } from '../../../src/model/hint.ts'
+import { parseDeviceState } from '../../../src/pbx/states/device-state.ts'
+import { extensionStateOf } from '../../../src/pbx/states/hint.ts'
 import { fullDescribe, fullTest } from '../../support/full-level.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'

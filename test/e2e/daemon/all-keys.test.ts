@@ -7,7 +7,7 @@ import { once } from 'node:events'
 import { mkdtempSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test, type TestContext } from 'vitest'
-import { ApiClient } from '../../../src/api/client/client.ts'
+import { ApiClient } from '../../../src/app/api/client/client.ts'
 import { createNode } from '../../../src/index.ts'
 import { bundle } from '../../support/bundle.ts'
 import { cli, startNode } from '../../support/cli.ts'
@@ -76,7 +76,14 @@ describe('a node whose peer is frozen', () => {
     const data = mkdtempSync(join(directory, 'data-'))
     const { client } = await start(t, data, '--peer', peer.address)
 
-    const args = [await bundle('src/cli/main.ts'), 'db', 'deltree', 'cidname', '--data-dir', data]
+    const args = [
+      await bundle('src/app/cli/main.ts'),
+      'db',
+      'deltree',
+      'cidname',
+      '--data-dir',
+      data,
+    ]
     const deletion = spawn(process.execPath, args)
     expect(String(await once(deletion.stderr, 'data'))).toContain('waiting for a configured peer')
     deletion.kill('SIGINT')

@@ -16,7 +16,7 @@ import { toTuple } from '../../support/tuple.ts'
 import { until } from '../../support/wait.ts'
 
 const directory = makeTempDirectory()
-const program = await bundle('src/cli/main.ts')
+const program = await bundle('src/app/cli/main.ts')
 const execFileAsync = promisify(execFile)
 
 const stubScripts = {

@@ -1,6 +1,6 @@
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { ApiClient } from '../../../src/api/client/client.ts'
+import { ApiClient } from '../../../src/app/api/client/client.ts'
 import { cli, startNode } from '../../support/cli.ts'
 import { Lan } from '../../support/lan.ts'
 import { sizeAtLevel } from '../../support/level.ts'

@@ -10,7 +10,7 @@ import { until } from '../../support/wait.ts'
 import { bareEnv } from '../../support/home.ts'
 
 const directory = makeTempDirectory()
-const program = await bundle('src/cli/main.ts')
+const program = await bundle('src/app/cli/main.ts')
 
 /**
  * Returns a command prefix that runs a program with its wall clock ahead by `minutes`.

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { PassThrough, Readable } from 'node:stream'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { cli, startNode, type CliResult, type DaemonProcess } from '../../support/cli.ts'
-import { run } from '../../../src/cli/program.ts'
+import { run } from '../../../src/app/cli/program.ts'
 import { freePort, makeTempDirectory } from '../../support/machine.ts'
 import { until } from '../../support/wait.ts'
 

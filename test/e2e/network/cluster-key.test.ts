@@ -12,7 +12,10 @@ import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { toTuple } from '../../support/tuple.ts'
 
 const directory = makeTempDirectory()
-const [program, library] = await Promise.all([bundle('src/cli/main.ts'), bundle('src/index.ts')])
+const [program, library] = await Promise.all([
+  bundle('src/app/cli/main.ts'),
+  bundle('src/index.ts'),
+])
 const nobody = 65_534
 
 /** An ordinary user with an empty home directory. */

@@ -4,8 +4,8 @@
  */
 import { createNode, type Node, type NodeOptions } from 'lampfield'
 import { describe, expect, test, type TestContext } from 'vitest'
-import { readOptions } from '../../../src/cluster/options.ts'
-import { Libp2pNetwork } from '../../../src/cluster/network/libp2p-network.ts'
+import { readOptions } from '../../../src/engine/options.ts'
+import { Libp2pNetwork } from '../../../src/engine/network/libp2p-network.ts'
 import { fullTest } from '../../support/full-level.ts'
 import { sleep, until } from '../../support/wait.ts'
 import { startCluster } from '../../support/servers.ts'

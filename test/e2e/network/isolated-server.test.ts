@@ -223,7 +223,7 @@ fullDescribe('an isolated server', () => {
 
   test('fails check with the cause, unless no other server was discovered', async (t) => {
     if (!hasPrerequisites('root', 'ip', 'nft')) t.skip()
-    const program = await bundle('src/cli/main.ts')
+    const program = await bundle('src/app/cli/main.ts')
     const keyFile = join(directory, 'key')
     writeFileSync(keyFile, Buffer.from(keys[0]!).toString('hex'), { mode: 0o600 })
     const occupyPortScript = `require('dgram').createSocket('udp4').bind(5353, () => console.log('taken'))`

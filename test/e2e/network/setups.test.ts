@@ -5,7 +5,7 @@
 import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
 import { describe, test, type TestContext } from 'vitest'
-import { portOf } from '../../../src/cluster/network/address.ts'
+import { portOf } from '../../../src/engine/network/address.ts'
 import { createHosts, ip, Lan } from '../../support/lan.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { hasJoined, NodeProcess } from '../../support/servers.ts'

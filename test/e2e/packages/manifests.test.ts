@@ -34,7 +34,7 @@ async function runManualCommands(
   directory: string,
   commands: string,
 ): Promise<(name: string) => string> {
-  const lampfield = `lampfield() { '${process.execPath}' '${await bundle('src/cli/main.ts')}' "$@"; }`
+  const lampfield = `lampfield() { '${process.execPath}' '${await bundle('src/app/cli/main.ts')}' "$@"; }`
   execFileSync('sh', ['-ec', `${lampfield}\n${commands}`], {
     cwd: directory,
     env: bareEnv(),

@@ -31,7 +31,7 @@ describe('demo --web', () => {
     'shows a partition, a crash and their recovery, and cleans up on Ctrl-C',
     async (t) => {
       chmodSync(directory, 0o777)
-      const command = `exec '${process.execPath}' '${await bundle('src/cli/main.ts')}' demo --web`
+      const command = `exec '${process.execPath}' '${await bundle('src/app/cli/main.ts')}' demo --web`
       const demo = spawn('script', ['-qfec', command, '/dev/null'], {
         env: { ...bareEnv(), TMPDIR: directory, NO_COLOR: '1' },
         ...(process.getuid?.() === 0 && nobody),

@@ -129,7 +129,7 @@ async function startNginx(block: string): Promise<string> {
  */
 async function lampfield(url: string, ...commandArgs: string[]): Promise<string> {
   const args = [
-    await bundle('src/cli/main.ts'),
+    await bundle('src/app/cli/main.ts'),
     ...commandArgs,
     '--node',
     url,

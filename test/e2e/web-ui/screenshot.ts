@@ -6,15 +6,15 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { chromium } from 'playwright-core'
-import { ApiClient } from '../../../src/api/client/client.ts'
-import { phoneNames } from '../../../src/cli/demo/office.ts'
+import { ApiClient } from '../../../src/app/api/client/client.ts'
+import { phoneNames } from '../../../src/app/cli/demo/office.ts'
 import type { DeviceState } from '../../../src/index.ts'
-import { loginUrlOf } from '../../../src/api/token.ts'
+import { loginUrlOf } from '../../../src/app/api/token.ts'
 import { cli, startNode, type DaemonProcess } from '../../support/cli.ts'
 import { until } from '../../support/wait.ts'
 import { httpToken } from '../../support/http-token.ts'
 
-const [path = 'src/web-ui/screenshot.png'] = process.argv.slice(2)
+const [path = 'src/app/web-ui/screenshot.png'] = process.argv.slice(2)
 /** The phones that are not idle, by extension. */
 const busyPhones: Record<number, DeviceState> = {
   104: 'RINGING',

@@ -12,10 +12,10 @@
  * Usage: `npm run simulate:bridge -- [histories] [first seed] [--verbose] [--hash] [--trace]`
  */
 import assert from 'node:assert/strict'
-import { every } from '../../../src/cluster/clock.ts'
-import type { Node } from '../../../src/cluster/node.ts'
-import type { DeviceState } from '../../../src/model/device-state.ts'
-import type { MailboxCounts } from '../../../src/model/mailbox.ts'
+import { every } from '../../../src/engine/clock.ts'
+import type { Node } from '../../../src/engine/node.ts'
+import type { DeviceState } from '../../../src/pbx/states/device-state.ts'
+import type { MailboxCounts } from '../../../src/pbx/states/mailbox.ts'
 import type { Counts } from '../../support/bridge/scripted-asterisk.ts'
 import { VirtualSite } from '../../support/bridge/virtual-site.ts'
 import { waitUntilAllAlive, waitUntil } from '../../support/virtual-wait.ts'

@@ -86,7 +86,8 @@ async function buildMutant(
   { find, replace }: Mutant,
   name: string,
 ): Promise<string> {
-  const filter = kind === 'bridge' ? /src\/asterisk\/.*\.ts$/ : /src\/(cluster|model)\/.*\.ts$/
+  const filter =
+    kind === 'bridge' ? /src\/pbx\/bridge\/.*\.ts$/ : /src\/(engine|pbx\/states)\/.*\.ts$/
   const pattern = compilePattern(find)
   let matchCount = 0
   const applyMutation = async ({ path }: OnLoadArgs): Promise<OnLoadResult> => {

@@ -29,7 +29,7 @@ export const farBoundMs = 16_000
 
 /**
  * The time after the last fault in which all failed servers are dropped, even after packet loss.
- * The README of `src/cluster/membership/liveness` derives it.
+ * The README of `src/engine/membership/liveness` derives it.
  */
 export const longBoundMs = 240_000
 

@@ -6,7 +6,7 @@
  * The rule reads only the simulated network. It never asks a node which servers it takes for near.
  */
 import type { VirtualLan, VirtualLine, VirtualServer } from 'lampfield/testing'
-import { limits } from '../../../src/cluster/network/limits.ts'
+import { limits } from '../../../src/engine/network/limits.ts'
 
 /** The outage of one WAN link, while all of `hosts` are running. */
 interface Outage {

@@ -1,7 +1,7 @@
 /** Checks invariant 22: every "Invariant:" documented on a field of the engine's classes holds. */
 import { AssertionError } from 'node:assert'
 import type { VirtualCluster } from 'lampfield/testing'
-import type { Components } from '../../../src/cluster/runtime/components.ts'
+import type { Components } from '../../../src/engine/runtime/components.ts'
 
 /**
  * Throws if any node violates an internal invariant. Nodes of earlier releases are skipped, and so

@@ -3,8 +3,8 @@
  * Times, responses, retransmissions, probes and the link of mailboxes are left out, so that a change
  * of timing rarely changes a transcript.
  */
-import { markerIdOf } from '../../../src/asterisk/link/marker.ts'
-import { parseStateMessage, type StateMessage } from '../../../src/asterisk/link/state-message.ts'
+import { markerIdOf } from '../../../src/pbx/bridge/link/marker.ts'
+import { parseStateMessage, type StateMessage } from '../../../src/pbx/bridge/link/state-message.ts'
 import type { VirtualSite } from './virtual-site.ts'
 
 const labelWidth = 18

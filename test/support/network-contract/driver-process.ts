@@ -1,8 +1,8 @@
 /** The child process of `real-world.ts`. It runs a driver with libp2p, and takes calls over IPC. */
-import { systemClock } from '../../../src/cluster/clock.ts'
-import { silentLog } from '../../../src/cluster/log.ts'
-import { createIdentity } from '../../../src/cluster/network/identity.ts'
-import { Libp2pNetwork } from '../../../src/cluster/network/libp2p-network.ts'
+import { systemClock } from '../../../src/engine/clock.ts'
+import { silentLog } from '../../../src/engine/log.ts'
+import { createIdentity } from '../../../src/engine/network/identity.ts'
+import { Libp2pNetwork } from '../../../src/engine/network/libp2p-network.ts'
 import { callDriver, Driver, type DriverMethod, type NetworkEvent } from './driver.ts'
 
 export interface Call {

@@ -221,7 +221,7 @@ export async function startPbxServers(
   hosts: readonly string[] = new Lan(lifetime, templates.length).hosts,
   startsAsterisk = true,
 ): Promise<PbxServer[]> {
-  const program = (await bundle('src/cli/main.ts')).slice(repository.length)
+  const program = (await bundle('src/app/cli/main.ts')).slice(repository.length)
   const roots: string[] = []
   for (const { suite } of templates) {
     roots.push(process.env['ASTERISK_ROOT'] ?? (await debianWithAsterisk(suite)))

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest'
 import {
   createConnectionsMetadata,
   connectedPeersOf,
-} from '../../../src/api/inspection/connections.ts'
+} from '../../../src/app/api/inspection/connections.ts'
 import { FaithfulCluster } from '../../support/virtual-cluster.ts'
 
 describe('the map of connections', () => {

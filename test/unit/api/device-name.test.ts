@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { normalizeDeviceName } from '../../../src/model/device-name.ts'
-import { parseHint } from '../../../src/model/hint.ts'
+import { normalizeDeviceName } from '../../../src/pbx/states/device-name.ts'
+import { parseHint } from '../../../src/pbx/states/hint.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
 
 describe('a device name', () => {

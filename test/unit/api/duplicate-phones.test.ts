@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import type { EntryView } from '../../../src/cluster/views.ts'
-import { findDuplicatePhonesWarning } from '../../../src/api/inspection/duplicate-phones.ts'
+import type { EntryView } from '../../../src/engine/views.ts'
+import { findDuplicatePhonesWarning } from '../../../src/app/api/inspection/duplicate-phones.ts'
 
 const entry = (name: string, key: string, value: string, counted = true): EntryView => ({
   key,

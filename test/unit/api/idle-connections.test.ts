@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { get, type IncomingMessage, type RequestListener } from 'node:http'
 import { text } from 'node:stream/consumers'
 import { describe, expect, test, type TestContext } from 'vitest'
-import { HttpListener } from '../../../src/api/http-listener.ts'
+import { HttpListener } from '../../../src/app/api/http-listener.ts'
 
 /** Sends a request to `handle` with a shortened idle timeout, and returns the response body. */
 async function requestFrom(t: TestContext, handle: RequestListener): Promise<string> {

@@ -2,9 +2,9 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { formatPjsipConf, formatWizardConf } from '../../../src/asterisk/link/pjsip-conf.ts'
-import { createAuthorizationHeader, isNonceStale } from '../../../src/asterisk/sip/digest.ts'
-import { readAsteriskConf } from '../../../src/setup/asterisk/inspect/asterisk-conf.ts'
+import { formatPjsipConf, formatWizardConf } from '../../../src/pbx/bridge/link/pjsip-conf.ts'
+import { createAuthorizationHeader, isNonceStale } from '../../../src/pbx/bridge/sip/digest.ts'
+import { readAsteriskConf } from '../../../src/app/setup/asterisk/inspect/asterisk-conf.ts'
 import { cli } from '../../support/cli.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 

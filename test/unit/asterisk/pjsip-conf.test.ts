@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { formatPjsipConf } from '../../../src/asterisk/link/pjsip-conf.ts'
+import { formatPjsipConf } from '../../../src/pbx/bridge/link/pjsip-conf.ts'
 
 const settings = {
   mode: 'bridge',

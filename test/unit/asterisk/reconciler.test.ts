@@ -1,12 +1,12 @@
-/** Checks each row of the two decision tables in `src/asterisk/README.md`. */
+/** Checks each row of the two decision tables in `src/pbx/bridge/README.md`. */
 import { describe, expect, test } from 'vitest'
-import { decideAction, type ActionInputs } from '../../../src/asterisk/reconciler/action.ts'
-import type { KeyRecord } from '../../../src/asterisk/reconciler/ledger.ts'
+import { decideAction, type ActionInputs } from '../../../src/pbx/bridge/reconciler/action.ts'
+import type { KeyRecord } from '../../../src/pbx/bridge/reconciler/ledger.ts'
 import {
   classifyReport,
   type MailboxInputs,
   type Report,
-} from '../../../src/asterisk/reconciler/report.ts'
+} from '../../../src/pbx/bridge/reconciler/report.ts'
 
 describe('the verdict on a report', () => {
   const lateReport = { isLive: false, first: 'on' }

@@ -1,6 +1,6 @@
 /** Tests, in virtual time, which PUBLISH requests a node takes for reports of its Asterisk. */
 import { describe, expect, test } from 'vitest'
-import type { Address } from '../../../src/asterisk/settings.ts'
+import type { Address } from '../../../src/pbx/bridge/settings.ts'
 import { startSitePair } from '../../support/bridge/site-pair.ts'
 import type { VirtualSite } from '../../support/bridge/virtual-site.ts'
 

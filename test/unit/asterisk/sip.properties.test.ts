@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { formatSip, parseSip } from '../../../src/asterisk/sip/message.ts'
+import { formatSip, parseSip } from '../../../src/pbx/bridge/sip/message.ts'
 import { anyString, fc, printable } from '../../support/properties.ts'
 
 const headerValue = printable.map((text) => text.trim())

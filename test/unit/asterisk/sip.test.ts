@@ -1,12 +1,12 @@
 import { describe, expect, test } from 'vitest'
-import { createAuthorizationHeader } from '../../../src/asterisk/sip/digest.ts'
+import { createAuthorizationHeader } from '../../../src/pbx/bridge/sip/digest.ts'
 import {
   formatResponse,
   formatSip,
   headerOf,
   parseSip,
   type SipRequest,
-} from '../../../src/asterisk/sip/message.ts'
+} from '../../../src/pbx/bridge/sip/message.ts'
 
 /** A request captured from Asterisk 23, with its original whitespace. */
 const publishRequest = [

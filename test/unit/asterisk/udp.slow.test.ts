@@ -7,7 +7,7 @@ import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
 import { promisify } from 'node:util'
 import { describe, expect, test } from 'vitest'
-import { readLocalSockets } from '../../../src/asterisk/sip/local-sockets.ts'
+import { readLocalSockets } from '../../../src/pbx/bridge/sip/local-sockets.ts'
 import { startServers } from '../../support/bridge/bridged-server.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 

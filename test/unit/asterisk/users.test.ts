@@ -3,8 +3,8 @@
  * addition to the states of the user's phones.
  */
 import { describe, expect, test } from 'vitest'
-import { publishUserDevices } from '../../../src/asterisk/state/user-devices.ts'
-import { silentLog } from '../../../src/cluster/log.ts'
+import { publishUserDevices } from '../../../src/pbx/bridge/state/user-devices.ts'
+import { silentLog } from '../../../src/engine/log.ts'
 import type { DeviceState } from '../../../src/index.ts'
 import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
 import { waitUntilAllAlive } from '../../support/virtual-wait.ts'

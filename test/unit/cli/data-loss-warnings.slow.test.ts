@@ -4,7 +4,7 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { createNode } from '../../../src/index.ts'
-import { ApiClient } from '../../../src/api/client/client.ts'
+import { ApiClient } from '../../../src/app/api/client/client.ts'
 import { bundle } from '../../support/bundle.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { cli, startNode, type DaemonProcess } from '../../support/cli.ts'
@@ -41,7 +41,7 @@ describe('warnings of data loss', () => {
       await cli(['check', '--data-dir', dataDirectory])
       const command = [
         process.execPath,
-        await bundle('src/cli/main.ts'),
+        await bundle('src/app/cli/main.ts'),
         'db',
         'export',
         '--data-dir',

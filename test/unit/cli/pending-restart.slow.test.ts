@@ -30,7 +30,7 @@ describe.runIf(process.platform === 'linux')('a node that was started as 1.5.0',
   let stopNode: () => Promise<unknown>
 
   beforeAll(async () => {
-    const entryPoints = [join(root, 'src/cli/main.ts')]
+    const entryPoints = [join(root, 'src/app/cli/main.ts')]
     await build({ ...programBuildOptions(), entryPoints, outdir: join(installation, 'dist/cli') })
     symlinkSync(join(root, 'node_modules'), join(installation, 'node_modules'))
     install('1.5.0')

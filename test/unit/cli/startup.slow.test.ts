@@ -12,7 +12,7 @@ async function runWithCoverage(args: readonly string[]): Promise<{ out: string; 
   const directory = makeTempDirectory()
   const { stdout } = await promisify(execFile)(
     process.execPath,
-    [await bundleVariant('src/cli/main.ts', 'with-comments', []), ...args],
+    [await bundleVariant('src/app/cli/main.ts', 'with-comments', []), ...args],
     { env: { NODE_V8_COVERAGE: directory } },
   )
 
@@ -46,8 +46,8 @@ describe('the start of a client command', () => {
     expect(urls.filter((url) => /^node:(https|tls|.*undici.*)$/.test(url))).toEqual([])
 
     const unneeded =
-      /^src\/(asterisk|setup|cli\/demo|api\/routes)\/|\/(csv-parse|libp2p|yjs|fastify)\//
-    expect(sources).toContain('src/api/client/client.ts')
+      /^src\/(pbx\/bridge|app\/(setup|cli\/demo|api\/routes))\/|\/(csv-parse|libp2p|yjs|fastify)\//
+    expect(sources).toContain('src/app/api/client/client.ts')
     expect(sources.filter((source) => unneeded.test(source))).toEqual([])
   })
 })

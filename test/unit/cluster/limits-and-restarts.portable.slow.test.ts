@@ -1,8 +1,8 @@
 import { entityIdOf, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
-import { sleep } from '../../../src/cluster/clock.ts'
+import { sleep } from '../../../src/engine/clock.ts'
 import { VirtualNetwork } from '../../../src/testing/virtual-network.ts'
-import type { Storage } from '../../../src/cluster/storage/storage.ts'
+import type { Storage } from '../../../src/engine/storage/storage.ts'
 import { FaithfulCluster } from '../../support/virtual-cluster.ts'
 import { waitUntilAllAlive, waitUntilAllNear, waitUntil } from '../../support/virtual-wait.ts'
 

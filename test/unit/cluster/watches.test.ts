@@ -1,6 +1,6 @@
 import { defineChannel, isFiniteNumber, type DeviceState, type WatchedChange } from 'lampfield'
 import { describe, expect, expectTypeOf, onTestFinished, test, vi } from 'vitest'
-import { ClusterState } from '../../../src/model/cluster-state.ts'
+import { ClusterState } from '../../../src/engine/model/cluster-state.ts'
 import { FaithfulCluster, startVirtualCluster } from '../../support/virtual-cluster.ts'
 import { waitUntil } from '../../support/virtual-wait.ts'
 

@@ -1,9 +1,9 @@
 import type { Node } from 'lampfield'
 import { describe, expect, test } from 'vitest'
-import { silentLog } from '../../../src/cluster/log.ts'
-import { AlarmHook } from '../../../src/daemon/alarm-hook.ts'
-import { readConfiguration } from '../../../src/daemon/configuration/configuration.ts'
-import { HookRunner } from '../../../src/daemon/hook-runner.ts'
+import { silentLog } from '../../../src/engine/log.ts'
+import { AlarmHook } from '../../../src/app/daemon/alarm-hook.ts'
+import { readConfiguration } from '../../../src/app/daemon/configuration/configuration.ts'
+import { HookRunner } from '../../../src/app/daemon/hook-runner.ts'
 import { startVirtualCluster } from '../../support/virtual-cluster.ts'
 
 /** Starts a hook that calls `onRun` with the kind, phase and server, instead of a program. */

@@ -5,8 +5,8 @@ import { afterEach, describe, expect, test, vi } from 'vitest'
 import {
   readConfiguration,
   readDataDirectory,
-} from '../../../src/daemon/configuration/configuration.ts'
-import { defaultDataDirectoryAtStart } from '../../../src/daemon/configuration/data-directory.ts'
+} from '../../../src/app/daemon/configuration/configuration.ts'
+import { defaultDataDirectoryAtStart } from '../../../src/app/daemon/configuration/data-directory.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 
 const directory = makeTempDirectory()

@@ -225,7 +225,7 @@ describe('the entry point of the container image', () => {
       'sleep 0.1 &\necho $! > "$LAMPFIELD_DATA_DIR/jobs"',
     )
     const [, entryPoint = ''] = /^ENTRYPOINT (.*)/m.exec(read('src/packaging/Dockerfile')) ?? []
-    const program = [process.execPath, await bundle('src/cli/main.ts')]
+    const program = [process.execPath, await bundle('src/app/cli/main.ts')]
     const command = (JSON.parse(entryPoint) as string[]).flatMap((word) =>
       word === 'lampfield' ? program : word,
     )

@@ -1,7 +1,7 @@
 import { EventEmitter } from 'node:events'
 import { Readable } from 'node:stream'
 import { afterEach, describe, expect, test, vi } from 'vitest'
-import { handleSignals } from '../../../src/daemon/signals.ts'
+import { handleSignals } from '../../../src/app/daemon/signals.ts'
 
 afterEach(() => void vi.restoreAllMocks())
 

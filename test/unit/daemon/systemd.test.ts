@@ -1,8 +1,8 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test, vi } from 'vitest'
-import { silentLog } from '../../../src/cluster/log.ts'
-import { notifySystemd } from '../../../src/daemon/systemd.ts'
+import { silentLog } from '../../../src/engine/log.ts'
+import { notifySystemd } from '../../../src/app/daemon/systemd.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 
 const directory = makeTempDirectory()

@@ -2,7 +2,7 @@
 import { defineChannel, deviceStates, isFiniteNumber, type DeviceState } from 'lampfield'
 import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { combineDeviceStates } from '../../../src/model/device-state.ts'
+import { combineDeviceStates } from '../../../src/pbx/states/device-state.ts'
 import { read, readTable } from '../../support/manual-pages.ts'
 import { waitUntilAllAlive } from '../../support/virtual-wait.ts'
 

@@ -6,9 +6,9 @@ import { execFileSync } from 'node:child_process'
 import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { readConfiguration } from '../../../src/daemon/configuration/configuration.ts'
-import { commonFlags } from '../../../src/cli/command.ts'
-import { commands } from '../../../src/cli/program.ts'
+import { readConfiguration } from '../../../src/app/daemon/configuration/configuration.ts'
+import { commonFlags } from '../../../src/app/cli/command.ts'
+import { commands } from '../../../src/app/cli/program.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import {
   anchorOf,

@@ -3,8 +3,8 @@
  * `npm run manual` records them again.
  */
 import { describe, expect, test, vi } from 'vitest'
-import type { NodeOptions } from '../../../src/cluster/options.ts'
-import type { DeviceState } from '../../../src/model/device-state.ts'
+import type { NodeOptions } from '../../../src/engine/options.ts'
+import type { DeviceState } from '../../../src/pbx/states/device-state.ts'
 import { entityIdOf, VirtualServer } from '../../../src/testing/virtual-cluster.ts'
 import { Timeline, type Focus } from '../../support/timeline.ts'
 import { expectTranscript } from '../../support/transcript.ts'
@@ -96,7 +96,7 @@ class Scenario {
 
   async expectFile(folder: 'liveness' | 'election', name: string): Promise<void> {
     await this.cluster.pass(settleMs)
-    const path = `src/cluster/membership/${folder}/transcripts/${name}`
+    const path = `src/engine/membership/${folder}/transcripts/${name}`
     await expectTranscript(this.timeline.format(), path)
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Checks that the transcripts in src/asterisk/transcripts show what the bridge does.
+ * Checks that the transcripts in src/pbx/bridge/transcripts show what the bridge does.
  * `npm run manual` records them again.
  */
 import { describe, expect, test } from 'vitest'
@@ -10,7 +10,7 @@ import { expectTranscript } from '../../support/transcript.ts'
 const night = 'Custom:night'
 
 const expectFile = (transcript: BridgeTranscript, name: string): Promise<void> =>
-  expectTranscript(transcript.format(), `src/asterisk/transcripts/${name}`)
+  expectTranscript(transcript.format(), `src/pbx/bridge/transcripts/${name}`)
 
 describe('the transcript of the bridge is up to date', () => {
   test('for a restart of Asterisk', async () => {

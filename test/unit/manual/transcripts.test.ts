@@ -40,7 +40,7 @@ class Scenario {
     await this.cluster.pass(settleMs)
   }
 
-  expectFile(name: string, folder = 'src/cluster'): Promise<void> {
+  expectFile(name: string, folder = 'src/engine'): Promise<void> {
     return expectTranscript(this.transcript.format(), `${folder}/transcripts/${name}`)
   }
 }
@@ -139,7 +139,7 @@ describe('the transcript is up to date', () => {
 })
 
 describe('the transcript of lasting values is up to date', () => {
-  const folder = 'src/cluster/replication/lasting'
+  const folder = 'src/engine/replication/lasting'
   const key = 'agent/100'
 
   test('for a deletion that meets an older write', async () => {

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { read } from '../../support/manual-pages.ts'
 
-const folder = 'src/cluster/membership/liveness'
+const folder = 'src/engine/membership/liveness'
 
 const section = read(join(folder, 'README.md'))
   .split(/^## /m)

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { messageOf } from '../../../src/model/error.ts'
+import { messageOf } from '../../../src/engine/model/error.ts'
 
 test('the message of an AggregateError has each of its reasons once', () => {
   const refused = new AggregateError([new Error('refused by a'), new Error('refused by b')])

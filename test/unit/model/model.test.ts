@@ -8,12 +8,16 @@ import {
 } from 'lampfield'
 import { assertReducerLaws } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { combineDeviceStates } from '../../../src/model/device-state.ts'
-import { parseEntityId } from '../../../src/model/entity-id.ts'
-import { extensionStateOf, parseHint } from '../../../src/model/hint.ts'
-import { parseMailbox } from '../../../src/model/mailbox.ts'
-import { isCustomDevice, createGlobMatcher, nameErrorMessage } from '../../../src/model/name.ts'
-import { deviceStateReducer, mailboxReducer } from '../../../src/model/reducer.ts'
+import { combineDeviceStates } from '../../../src/pbx/states/device-state.ts'
+import { parseEntityId } from '../../../src/engine/model/entity-id.ts'
+import { extensionStateOf, parseHint } from '../../../src/pbx/states/hint.ts'
+import { parseMailbox } from '../../../src/pbx/states/mailbox.ts'
+import {
+  isCustomDevice,
+  createGlobMatcher,
+  nameErrorMessage,
+} from '../../../src/engine/model/name.ts'
+import { deviceStateReducer, mailboxReducer } from '../../../src/engine/model/reducer.ts'
 
 /**
  * The state that Asterisk itself computes for each pair of device states. Rows and columns are in

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
-import { defineChannel } from '../../../src/model/channel.ts'
-import { ClusterState } from '../../../src/model/cluster-state.ts'
-import { deviceStates } from '../../../src/model/device-state.ts'
+import { defineChannel } from '../../../src/engine/model/channel.ts'
+import { ClusterState } from '../../../src/engine/model/cluster-state.ts'
+import { deviceStates } from '../../../src/pbx/states/device-state.ts'
 import {
   deviceStateReducer,
   latestReducer,
@@ -12,7 +12,7 @@ import {
   unionReducer,
   type Entry,
   type Reducer,
-} from '../../../src/model/reducer.ts'
+} from '../../../src/engine/model/reducer.ts'
 import { fc } from '../../support/properties.ts'
 
 /** Returns the reduced state of a key after its entries have arrived in the given order. */

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { findOwner } from '../../../src/model/user-devices.ts'
+import { findOwner } from '../../../src/pbx/states/user-devices.ts'
 
 const users = new Set(['1', '12', '99', '101', '400', '9912', 'alice'])
 

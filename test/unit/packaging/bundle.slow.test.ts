@@ -4,7 +4,7 @@ import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { build } from 'esbuild'
 import { describe, expect, test, type TestContext } from 'vitest'
-import { routes } from '../../../src/api/route-table.ts'
+import { routes } from '../../../src/app/api/route-table.ts'
 import { programBuildOptions } from '../../../src/packaging/bundle.ts'
 import { bundle } from '../../support/bundle.ts'
 import { cli, startNode } from '../../support/cli.ts'
@@ -84,7 +84,7 @@ describe('the bundled daemon', () => {
   })
 
   test('has only Latin-1 in its large chunks, which V8 stores in one byte a character', async () => {
-    const directory = dirname(await bundle('src/cli/main.ts'))
+    const directory = dirname(await bundle('src/app/cli/main.ts'))
     const chunks = readdirSync(directory)
       .filter((name) => name.startsWith('lampfield-src-cli-main.ts'))
       .map((name) => readFileSync(join(directory, name), 'utf8'))

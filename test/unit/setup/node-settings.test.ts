@@ -1,13 +1,13 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { parseConf } from '../../../src/daemon/configuration/conf-file.ts'
-import { NodeConf } from '../../../src/setup/asterisk/inspect/node-conf.ts'
+import { parseConf } from '../../../src/app/daemon/configuration/conf-file.ts'
+import { NodeConf } from '../../../src/app/setup/asterisk/inspect/node-conf.ts'
 import {
   planNodeSettings,
   planNodeSettingsRemoval,
-} from '../../../src/setup/asterisk/plan/node-settings.ts'
-import { Draft } from '../../../src/setup/files/draft.ts'
+} from '../../../src/app/setup/asterisk/plan/node-settings.ts'
+import { Draft } from '../../../src/app/setup/files/draft.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 
 const config = join(makeTempDirectory(), 'lampfield.conf')

@@ -1,7 +1,7 @@
 /** Tests what the setup says when no state travels to Asterisk and back. */
 import { expect, test, vi } from 'vitest'
-import { ApiClient } from '../../../src/api/client/client.ts'
-import { verifyRoundTrip } from '../../../src/setup/asterisk/verify/round-trip.ts'
+import { ApiClient } from '../../../src/app/api/client/client.ts'
+import { verifyRoundTrip } from '../../../src/app/setup/asterisk/verify/round-trip.ts'
 
 const settings = {
   mode: 'bridge',

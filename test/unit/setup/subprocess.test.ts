@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { runProgram } from '../../../src/setup/subprocess.ts'
+import { runProgram } from '../../../src/app/setup/subprocess.ts'
 
 const countTimers = (): number =>
   process.getActiveResourcesInfo().filter((resource) => resource === 'Timeout').length

@@ -1,7 +1,7 @@
 /** Tests how long `lampfield asterisk setup` waits for other servers. */
 import { describe, expect, test } from 'vitest'
-import type { ApiClient } from '../../../src/api/client/client.ts'
-import { verifyCluster } from '../../../src/setup/asterisk/verify/cluster.ts'
+import type { ApiClient } from '../../../src/app/api/client/client.ts'
+import { verifyCluster } from '../../../src/app/setup/asterisk/verify/cluster.ts'
 
 /**
  * Returns a client of a node without other members. The node has the next list of conditions after

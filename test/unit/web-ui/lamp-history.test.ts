@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { EventHistory } from '../../../src/api/events/history.ts'
-import { listTurns } from '../../../src/web-ui/lamp-history.ts'
+import { EventHistory } from '../../../src/app/api/events/history.ts'
+import { listTurns } from '../../../src/app/web-ui/lamp-history.ts'
 import { startVirtualCluster } from '../../support/virtual-cluster.ts'
 
 test("a switch's history lists each turn, but neither repetitions nor restarts", async () => {

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { OwnFeed } from '../../../../src/cluster/feed/own-feed.ts'
-import type { Identity } from '../../../../src/cluster/network/identity.ts'
+import { OwnFeed } from '../../../../src/engine/feed/own-feed.ts'
+import type { Identity } from '../../../../src/engine/network/identity.ts'
 
 const identity = { peerId: 'author', sign: () => new Uint8Array(64) } as unknown as Identity
 

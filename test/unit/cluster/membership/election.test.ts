@@ -1,7 +1,7 @@
-/** Checks each row of the table in `src/cluster/membership/election/README.md`. */
+/** Checks each row of the table in `src/engine/membership/election/README.md`. */
 import { describe, expect, test } from 'vitest'
-import { electActiveIncarnations } from '../../../../src/cluster/membership/election/election.ts'
-import type { Member } from '../../../../src/cluster/membership/member.ts'
+import { electActiveIncarnations } from '../../../../src/engine/membership/election/election.ts'
+import type { Member } from '../../../../src/engine/membership/member.ts'
 
 const now = 100_000
 const defaults = {

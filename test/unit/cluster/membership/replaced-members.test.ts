@@ -1,10 +1,10 @@
 /** Tests when a dead incarnation is removed, because another with its entity ID has replaced it. */
 import { expect, test } from 'vitest'
-import { systemClock } from '../../../../src/cluster/clock.ts'
-import type { OwnFeed } from '../../../../src/cluster/feed/own-feed.ts'
-import { Departures } from '../../../../src/cluster/membership/departures.ts'
-import type { FailureDetector } from '../../../../src/cluster/membership/liveness/failure-detector.ts'
-import { Memberlist } from '../../../../src/cluster/membership/memberlist.ts'
+import { systemClock } from '../../../../src/engine/clock.ts'
+import type { OwnFeed } from '../../../../src/engine/feed/own-feed.ts'
+import { Departures } from '../../../../src/engine/membership/departures.ts'
+import type { FailureDetector } from '../../../../src/engine/membership/liveness/failure-detector.ts'
+import { Memberlist } from '../../../../src/engine/membership/memberlist.ts'
 
 // `heardMs` is the time from the winner's first sign of life to its last.
 // prettier-ignore

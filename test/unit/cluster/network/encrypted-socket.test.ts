@@ -5,8 +5,8 @@ import {
   createCipher,
   EncryptedSocket,
   encryptSocket,
-} from '../../../../src/cluster/network/encrypted-socket.ts'
-import '../../../../src/cluster/network/workarounds/compat-node-20.ts'
+} from '../../../../src/engine/network/encrypted-socket.ts'
+import '../../../../src/engine/network/workarounds/compat-node-20.ts'
 
 const key = Uint8Array.from({ length: 32 }, (_, index) => index + 1)
 

@@ -1,6 +1,6 @@
 import type { NetworkInterfaceInfo } from 'node:os'
 import { describe, expect, test } from 'vitest'
-import { entityIdFromInterfaces } from '../../../../src/cluster/network/identity.ts'
+import { entityIdFromInterfaces } from '../../../../src/engine/network/identity.ts'
 
 const interfaceWith = (mac: string): NetworkInterfaceInfo[] => [
   { mac, family: 'IPv4', address: '10.0.0.1', netmask: '255.0.0.0', cidr: null, internal: false },

@@ -8,10 +8,10 @@ import {
   Head,
   LastingItems,
   SyncResponse,
-} from '../../../../src/cluster/feed/messages.ts'
-import { OwnFeed } from '../../../../src/cluster/feed/own-feed.ts'
-import { extendHashChain, emptyHash } from '../../../../src/cluster/feed/segment.ts'
-import { createIdentity } from '../../../../src/cluster/network/identity.ts'
+} from '../../../../src/engine/feed/messages.ts'
+import { OwnFeed } from '../../../../src/engine/feed/own-feed.ts'
+import { extendHashChain, emptyHash } from '../../../../src/engine/feed/segment.ts'
+import { createIdentity } from '../../../../src/engine/network/identity.ts'
 import { changeResponses, keepOnlyHeaders } from '../../../support/sync-faults.ts'
 import { startVirtualCluster } from '../../../support/virtual-cluster.ts'
 

@@ -3,9 +3,9 @@
  * machine is restored from a snapshot.
  */
 import { describe, expect, test } from 'vitest'
-import { FeedCopy } from '../../../../src/cluster/feed/feed-copy.ts'
-import { OwnFeed } from '../../../../src/cluster/feed/own-feed.ts'
-import { createIdentity } from '../../../../src/cluster/network/identity.ts'
+import { FeedCopy } from '../../../../src/engine/feed/feed-copy.ts'
+import { OwnFeed } from '../../../../src/engine/feed/own-feed.ts'
+import { createIdentity } from '../../../../src/engine/network/identity.ts'
 
 function publish(feed: OwnFeed, ...values: string[]): void {
   for (const value of values) {

@@ -1,6 +1,6 @@
 import { entityIdOf, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { defaultMaxTombstones } from '../../../../src/cluster/replication/lasting/lasting-values.ts'
+import { defaultMaxTombstones } from '../../../../src/engine/replication/lasting/lasting-values.ts'
 import { sizeAtLevel } from '../../../support/level.ts'
 import { startVirtualCluster } from '../../../support/virtual-cluster.ts'
 import { waitUntil } from '../../../support/virtual-wait.ts'

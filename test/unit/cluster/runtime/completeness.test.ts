@@ -1,10 +1,10 @@
-/** Tests each row of the table under "Completeness" in `src/cluster/runtime/README.md`. */
+/** Tests each row of the table under "Completeness" in `src/engine/runtime/README.md`. */
 import { describe, expect, test } from 'vitest'
 import {
   nextCompleteness,
   type Completeness,
   type CompletenessInputs,
-} from '../../../../src/cluster/runtime/completeness.ts'
+} from '../../../../src/engine/runtime/completeness.ts'
 
 const firstNode: CompletenessInputs = {
   hasSyncedWithComplete: false,

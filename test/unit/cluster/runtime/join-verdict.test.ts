@@ -1,11 +1,11 @@
-/** Tests each row of the table under "Joining" in `src/cluster/runtime/README.md`. */
+/** Tests each row of the table under "Joining" in `src/engine/runtime/README.md`. */
 import { describe, expect, test } from 'vitest'
 import {
   findJoinBlocker,
   type JoinBlocker,
   type JoinInputs,
   type JoinSource,
-} from '../../../../src/cluster/runtime/join-verdict.ts'
+} from '../../../../src/engine/runtime/join-verdict.ts'
 
 const searching: JoinSource = {
   reach: 'connected',

@@ -3,7 +3,7 @@ import {
   decodeStoreContent,
   encodeRecord,
   totalChecksumKey,
-} from '../../../../src/cluster/storage/records.ts'
+} from '../../../../src/engine/storage/records.ts'
 import { anyString, fc, json } from '../../../support/properties.ts'
 
 const names = anyString.filter((name) => name !== totalChecksumKey)

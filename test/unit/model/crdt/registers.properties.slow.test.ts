@@ -4,15 +4,15 @@
  */
 import { entityIdOf } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { fanOut, type Delta } from '../../../../src/model/crdt/merkle-tree.ts'
-import { Registers } from '../../../../src/model/crdt/registers.ts'
+import { fanOut, type Delta } from '../../../../src/engine/model/crdt/merkle-tree.ts'
+import { Registers } from '../../../../src/engine/model/crdt/registers.ts'
 import {
   entityDigitsOf,
   createVersion,
   toWrittenEntry,
   type Dot,
   type Version,
-} from '../../../../src/model/crdt/version.ts'
+} from '../../../../src/engine/model/crdt/version.ts'
 import { fc, type ValueOf } from '../../../support/properties.ts'
 
 const keys = ['a', 'b', 'c', 'd']

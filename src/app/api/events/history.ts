@@ -1,0 +1,243 @@
+/**
+ * Records a bounded history of the node's events: state changes, membership changes and alarms. All
+ * event streams of the HTTP API read from this one buffer, so a slow or reconnecting client needs
+ * no queue of its own. The history also lets an administrator find out why a lamp showed a certain
+ * state earlier.
+ */
+import { onAbort } from '../../../engine/abort.ts'
+import type { Clock } from '../../../engine/clock.ts'
+import type { NodeEvent } from '../../../engine/event-target.ts'
+import type { Node } from '../../../engine/node.ts'
+import type { MemberStatus, NodeEvents } from '../../../engine/views.ts'
+import { isSubscribed } from '../inspection/read-entries.ts'
+import { EventRing, type RecordedEvent, type RingLimits } from './event-ring.ts'
+import type { EventType, History as HistoryView, StreamedEvent } from '../schemas.ts'
+
+/**
+ * The size of the event history. A device state change produces two events: one for the entry, and
+ * one for the resulting cluster state. At 28 changes per second, the history therefore covers an
+ * hour, and uses about 15 MB. The limit on characters leaves 80 for each event, so that it only
+ * shortens the history of long keys and values.
+ */
+const historyLimits: RingLimits = { events: 200_000, characters: 16_000_000 }
+
+const deviceChannel = 'device_state'
+
+/** A server that is alive, or that an event in the history concerns. */
+interface NamedServer {
+  name: string
+  /** The names of the live servers with this entity ID. A standby pair has two. */
+  liveNames: readonly string[]
+  /** Sequence number of the newest event that concerns this server. */
+  lastSequence: number
+}
+
+export class EventHistory {
+  readonly #events: EventRing
+  readonly #serversByEntity = new Map<string, NamedServer>()
+  /** The server whose report decides each device's state. */
+  readonly #ownersByDevice = new Map<string, string>()
+  readonly #waiters = new Set<() => void>()
+  readonly #abortController = new AbortController()
+  readonly #startedAt: number
+
+  constructor(
+    private readonly node: Node,
+    readonly clock: Clock,
+    limits: RingLimits = historyLimits,
+  ) {
+    this.#startedAt = clock.wallMs()
+    this.#events = new EventRing(limits, (sequence, entity) => this.#onDrop(sequence, entity))
+    for (const { entity, name, status } of node.members()) this.#recordName(entity, name, status)
+    const devices = isSubscribed(node, deviceChannel) ? node.snapshot(deviceChannel) : []
+    for (const [device] of devices) this.#updateOwner(device, this.#startedAt)
+
+    const { signal } = this.#abortController
+    const recordEvents = <Type extends Exclude<EventType, 'owner'>>(
+      type: Type,
+      addToRing: (detail: NodeEvents[Type], timeMs: number) => void,
+    ): void => {
+      const listener = ({ detail }: NodeEvent<NodeEvents[Type]>): void => {
+        addToRing(detail, clock.wallMs())
+        if (this.#waiters.size > 0) this.#wakeWaiters()
+      }
+      node.addEventListener(type, listener, { signal })
+    }
+    recordEvents('entry', (detail, timeMs) => {
+      this.#retainName(detail.entity)
+      this.#events.addEntry(detail, timeMs)
+      if (detail.channel === deviceChannel) this.#updateOwner(detail.key, timeMs)
+    })
+    recordEvents('change', (detail, timeMs) => {
+      this.#retainName(detail.by)
+      const { channel, key, after, by } = detail
+      this.#events.addChange(detail, node.ownerOf(channel, key, after) ?? by, timeMs)
+      if (channel === deviceChannel) this.#updateOwner(key, timeMs)
+    })
+    recordEvents('member', (detail, timeMs) => {
+      this.#recordName(detail.entity, detail.name, detail.to)
+      this.#retainName(detail.entity)
+      this.#events.addOther('member', detail, timeMs)
+    })
+    recordEvents('alarm', (detail, timeMs) => this.#events.addOther('alarm', detail, timeMs))
+  }
+
+  /** Sequence number of the newest recorded event. */
+  get lastSequence(): number {
+    return this.#events.lastSequence
+  }
+
+  /** A signal that is aborted when the daemon shuts down. No events are recorded after that. */
+  get shutdownSignal(): AbortSignal {
+    return this.#abortController.signal
+  }
+
+  close(): void {
+    this.#abortController.abort()
+    this.#wakeWaiters()
+  }
+
+  /**
+   * Returns up to `count` events that follow the given sequence number. Returns undefined if the
+   * next event has already been dropped, or if the sequence number has not been issued yet.
+   */
+  eventsAfter(sequence: number, count: number): RecordedEvent[] | undefined {
+    const { firstSequence, lastSequence } = this.#events
+    if (sequence + 1 < firstSequence || sequence > lastSequence) return undefined
+    return Array.from({ length: Math.min(count, lastSequence - sequence) }, (_, index) =>
+      this.#events.get(sequence + 1 + index),
+    )
+  }
+
+  /** Returns the most recent `count` events that satisfy `isWanted`, oldest first. */
+  latestEvents(count: number, isWanted: (event: RecordedEvent) => boolean): RecordedEvent[] {
+    const matchingEvents: RecordedEvent[] = []
+    for (
+      let sequence = this.lastSequence;
+      sequence >= this.#events.firstSequence && matchingEvents.length < count;
+      sequence -= 1
+    ) {
+      const event = this.#events.get(sequence)
+      if (isWanted(event)) matchingEvents.push(event)
+    }
+    return matchingEvents.reverse()
+  }
+
+  /** Resolves when the next event is recorded, when `signal` is aborted, or after `timeoutMs`. */
+  waitForNextEvent(timeoutMs: number, signal: AbortSignal): Promise<void> {
+    return new Promise((resolve) => {
+      if (signal.aborted) return resolve()
+      const resume = (): void => {
+        cancelTimeout()
+        stopListening()
+        this.#waiters.delete(resume)
+        resolve()
+      }
+      const cancelTimeout = this.clock.after(timeoutMs, resume)
+      const stopListening = onAbort(signal, resume)
+      this.#waiters.add(resume)
+    })
+  }
+
+  /**
+   * Returns what each server has reported for a key since `sinceMs`, and how the key's cluster
+   * state changed as a result.
+   */
+  historyOfKey(channel: string, key: string, sinceMs = 0): HistoryView {
+    const events = [...this.#events.eventsOfKey(channel, key)]
+      .filter(({ timeMs }) => timeMs >= sinceMs)
+      .map((event) => this.toStreamedEvent(event) as HistoryView['events'][number])
+    return {
+      channel,
+      key,
+      since: formatIsoTime(Math.max(sinceMs, this.#startedAt, this.#events.lastDroppedAt)),
+      events,
+    }
+  }
+
+  /**
+   * Returns the name of a server, even if it has left the cluster, for as long as an event concerns
+   * that server. Falls back to the entity ID if the name is unknown.
+   */
+  nameOf(entity: string): string {
+    return this.#serversByEntity.get(entity)?.name ?? entity
+  }
+
+  /** Like `nameOf`, but also asks the node, because a lasting value outlives its owner's events. */
+  nameOfOwner(entity: string): string {
+    return this.#serversByEntity.get(entity)?.name ?? this.node.nameOf(entity)
+  }
+
+  /** Converts a recorded event to the JSON form that API clients receive. */
+  toStreamedEvent({ type, timeMs, detail }: RecordedEvent): StreamedEvent {
+    const timestamp = formatIsoTime(timeMs)
+    switch (type) {
+      case 'change':
+        return {
+          type,
+          timestamp,
+          ...detail,
+          before: detail.before ?? null,
+          after: detail.after ?? null,
+          byName: this.nameOf(detail.by),
+          ownerName: this.nameOfOwner(detail.owner),
+        }
+      case 'entry':
+        return {
+          type,
+          timestamp,
+          ...detail,
+          value: detail.value ?? null,
+          entityName: this.nameOf(detail.entity),
+        }
+      case 'member':
+        return { type, timestamp, ...detail, from: detail.from ?? null }
+      case 'owner':
+        return { type, timestamp, ...detail }
+      case 'alarm':
+        return { type, timestamp, ...detail }
+    }
+  }
+
+  /** Records an `owner` event if a device has passed from one server to another. */
+  #updateOwner(key: string, timeMs: number): void {
+    const channel = deviceChannel
+    const owner = this.node.ownerOf(channel, key, this.node.get(channel, key))
+    if (owner === undefined) {
+      this.#ownersByDevice.delete(key)
+      return
+    }
+
+    const previousOwner = this.#ownersByDevice.get(key)
+    if (owner === previousOwner) return
+    this.#ownersByDevice.set(key, owner)
+    if (previousOwner !== undefined) this.#events.addOther('owner', { channel, key, owner }, timeMs)
+  }
+
+  #wakeWaiters(): void {
+    for (const resume of this.#waiters) resume()
+  }
+
+  #recordName(entity: string, name: string, status: MemberStatus): void {
+    const server = this.#serversByEntity.get(entity) ?? { name, liveNames: [], lastSequence: 0 }
+    const otherNames = server.liveNames.filter((other) => other !== name)
+    server.name = name
+    server.liveNames = status === 'dead' || status === 'left' ? otherNames : otherNames.concat(name)
+    this.#serversByEntity.set(entity, server)
+  }
+
+  /** Keeps a server's name until the event that is recorded next is dropped. */
+  #retainName(entity: string): void {
+    const server = this.#serversByEntity.get(entity)
+    if (server !== undefined) server.lastSequence = this.#events.lastSequence + 1
+  }
+
+  #onDrop(sequence: number, entity: string): void {
+    const server = this.#serversByEntity.get(entity)
+    if (server?.lastSequence === sequence && server.liveNames.length === 0) {
+      this.#serversByEntity.delete(entity)
+    }
+  }
+}
+
+const formatIsoTime = (ms: number): string => new Date(ms).toISOString()

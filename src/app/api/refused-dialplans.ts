@@ -1,0 +1,41 @@
+/**
+ * Reports dialplans whose requests are refused. Asterisk's `CURL()` ignores the HTTP status, so a
+ * dialplan without the token would otherwise route calls wrongly and leave no trace.
+ */
+import type { IncomingMessage } from 'node:http'
+import type { Clock } from '../../engine/clock.ts'
+import type { Symptom } from '../../engine/model/condition.ts'
+
+/** A dialplan that has been removed never succeeds, so its refusal is forgotten after this time. */
+const forgetAfterMs = 3_600_000
+
+export class RefusedDialplans {
+  /**
+   * The time of the latest refusal for each kind of request, such as `GET /where`. The kinds are
+   * tracked separately, so that a dialplan that works does not hide one that fails.
+   */
+  readonly #refusedAt = new Map<string, number>()
+
+  constructor(private readonly clock: Clock) {}
+
+  record({ headers, method, url = '' }: IncomingMessage, outcome: 'allowed' | 'refused'): void {
+    const isFromAsterisk = headers['user-agent']?.startsWith('asterisk-libcurl-agent') === true
+    const route = /^\/(where|db|api)\b/.exec(url)?.[0]
+    if (!isFromAsterisk || route === undefined) return
+
+    if (outcome === 'refused') this.#refusedAt.set(`${method} ${route}`, this.clock.now())
+    else this.#refusedAt.delete(`${method} ${route}`)
+  }
+
+  *symptoms(): Generator<Symptom> {
+    const requests = [...this.#refusedAt]
+      .filter(([, refusedAt]) => this.clock.now() - refusedAt < forgetAfterMs)
+      .map(([request]) => request)
+    if (requests.length === 0) return
+
+    yield {
+      kind: 'dialplan-refused',
+      message: `CURL() in the dialplan is refused, because it does not send the right HTTP token (${requests.join(', ')}).`,
+    }
+  }
+}

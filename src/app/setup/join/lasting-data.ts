@@ -1,0 +1,58 @@
+/**
+ * Decides what happens to the lasting values of a server that joins another cluster. If they are
+ * merged, the latest write of each key wins, so a former test server can overwrite and delete values
+ * on every server. Only the administrator knows whether that is wanted.
+ */
+import { readStoredWrites, type StoredWrite } from '../../../engine/storage/offline.ts'
+import { createGlobMatcher } from '../../../engine/model/name.ts'
+import { CommandError } from '../../user-io/command-error.ts'
+import { formatCount, withPrompt, type Terminal } from '../../user-io/terminal.ts'
+
+const maxKeysShown = 3
+
+/**
+ * Describes the shared values, switches and deletions in a node's store. Returns undefined if there
+ * are none. `switches` has the patterns of the `latest` setting.
+ */
+export async function describeLastingData(
+  dataDirectory: string,
+  switches: readonly string[],
+): Promise<string | undefined> {
+  const writes = await readStoredWrites(dataDirectory)
+  if (writes === undefined) return 'a store that cannot be read now'
+
+  const isSwitch = createGlobMatcher(...switches)
+  const canOverwrite = ({ channel, key, value, time }: StoredWrite): boolean => {
+    // Even the initial value of a switch can win the tie against the cluster's initial value.
+    if (channel === 'device_state') return isSwitch(key)
+    // Any other initial value comes from Asterisk, which would only report it again.
+    if (time === 0) return false
+    // A message count describes a mailbox that this server really has.
+    return channel !== 'mwi' || value === null
+  }
+  const keys = [...new Set(writes.filter(canOverwrite).map(({ key }) => key))]
+  if (keys.length === 0) return undefined
+
+  const examples = [...keys.slice(0, maxKeysShown), ...(keys.length > maxKeysShown ? ['…'] : [])]
+  return `its own values or deletions for ${formatCount(keys.length, 'key')} (${examples.join(', ')})`
+}
+
+/** Asks whether to set the data aside or to merge it. Throws if there is no answer. */
+export async function askAboutData(
+  { stdin, stderr }: Terminal,
+  { data, cluster }: { readonly data: string; readonly cluster: string },
+): Promise<'set-aside' | 'merge'> {
+  const risk =
+    `This server has ${data}. If it brings this data to the cluster "${cluster}", ` +
+    'it can overwrite or delete values on every server.'
+  const refusal =
+    'Nothing was changed. Add --set-aside to join without this data, or --merge to bring it along.'
+  if (stdin.isTTY !== true) throw new CommandError(`${risk}\n${refusal}`)
+
+  stderr.write(`${risk}\n`)
+  return withPrompt(stdin, stderr, async (ask) => {
+    if ((await ask('Set this data aside, and join without it?')) === 'yes') return 'set-aside'
+    if ((await ask('Merge it into the cluster?')) === 'yes') return 'merge'
+    throw new CommandError(refusal)
+  })
+}

@@ -1,0 +1,77 @@
+/**
+ * The web UI's confirmation dialog for forgetting a server, which removes the server from the
+ * member lists of all nodes. Only a server that is dead or has left the cluster can be forgotten.
+ */
+import type { JSX } from 'preact'
+import type { EntryView } from '../../api/schemas.ts'
+import type { MailboxCounts } from '../../../pbx/states/mailbox.ts'
+import type { ServerRef } from '../absent-servers.ts'
+import { NotFoundError, sendRequest, useQuery } from '../api.ts'
+import { formatCount } from '../format.ts'
+import { groupBy } from '../group-by.ts'
+import type { LiveCluster } from '../live-cluster.ts'
+import { mergeAliases } from '../mailbox-aliases.ts'
+import { ErrorMessage, Dialog, useAction } from './dialog.tsx'
+
+interface ForgetDialogProps {
+  readonly server: ServerRef
+  readonly live: LiveCluster
+  readonly showNotice: (message: string) => void
+  readonly onClose: () => void
+}
+
+export function ForgetDialog({
+  server,
+  live,
+  showNotice,
+  onClose,
+}: ForgetDialogProps): JSX.Element {
+  const { entity, name } = server
+  const { error, isRunning, runAction } = useAction()
+  const entries = useQuery('listEntries', { query: { channel: 'mwi' } }, { refreshOn: [] })
+  const forget = async (): Promise<void> => {
+    await sendRequest('forgetServer', { key: entity }).catch((failure: unknown) => {
+      // Somebody else was quicker.
+      if (!(failure instanceof NotFoundError)) throw failure
+    })
+    showNotice(`${name} is forgotten`)
+    onClose()
+    await live.refresh()
+  }
+
+  return (
+    <Dialog id="forget" title={`Forget ${name}?`} onClose={onClose}>
+      <p class="rule">
+        All servers remove it from their member lists, with its last known lamps. Do this for a
+        decommissioned server. If it starts again, it rejoins.
+      </p>
+      <p class="rule">
+        {describeMailboxLoss(entries.data && countOrphanedMailboxes(entries.data, entity))}
+      </p>
+      <ErrorMessage error={error} />
+      <button type="button" class="main" onClick={() => runAction(forget)}>
+        {isRunning ? 'Forgetting…' : `Forget ${name}`}
+      </button>
+    </Dialog>
+  )
+}
+
+/** Counts the mailboxes whose counts a server has written, and that no running server reports. */
+function countOrphanedMailboxes(entries: readonly EntryView[], entity: string): number {
+  const orphans = [...groupBy(entries, ({ key }) => key).values()]
+    .filter((reports) => reports.every(({ status }) => status === 'dead' || status === 'left'))
+    .flat()
+    .filter((entry) => entry.entity === entity)
+  return mergeAliases(orphans.map(({ key, value }) => ({ key, value: value as MailboxCounts })))
+    .length
+}
+
+function describeMailboxLoss(count: number | undefined): string {
+  if (count === 0) return 'No voicemail counts are deleted.'
+  const mailboxes =
+    count === undefined ? 'all mailboxes' : formatCount(count, 'mailbox', 'mailboxes')
+  return (
+    `This deletes the voicemail counts of ${mailboxes} that only this server reported. ` +
+    'If it returns, the counts of its Asterisk return too.'
+  )
+}

@@ -1,0 +1,173 @@
+/**
+ * Lays out the web UI's grid of lamps (one tile per device or person) in groups and rows with known
+ * positions, so that only the visible rows need to be rendered.
+ */
+import { isPhone } from '../../pbx/states/device-name.ts'
+import { groupBy } from './group-by.ts'
+import type { LiveCluster } from './live-cluster.ts'
+import { statusesOf, type PersonStatus } from './person-status.ts'
+import { numberOf, technologyPrefixPattern } from './phone-book.ts'
+import type { Searchable, SearchFilter } from './search.ts'
+import type { KeyState } from './state-store.ts'
+import type { ViewSettings } from './view.ts'
+
+/**
+ * A pseudo-state for devices that have no current state, for example because their server died, and
+ * are shown with their last known one. It lets the legend count and filter these devices as it does
+ * for real states.
+ */
+export const lastKnownState = 'last known'
+
+export const headingHeight = 36
+/** The height and the minimum width of a tile in pixels, including the gap to its neighbours. */
+const tileSizes = {
+  device: { normal: { height: 56, width: 176 }, dense: { height: 32 } },
+  person: { normal: { height: 76, width: 292 }, dense: { height: 46, width: 208 } },
+}
+const roomyPersonWidths = [360, 280, 240]
+/**
+ * Sizes for computing the minimum width of a device's tile in the dense (compact) view. A tile has
+ * `mark` pixels for the state icon, plus `character` pixels for each character of the longest label
+ * in its group, counting at most `maxCharacters`.
+ */
+const denseLampMetrics = { mark: 30, character: 8.5, maxCharacters: 12 }
+
+export interface DeviceTile {
+  readonly kind: 'device'
+  readonly device: string
+  /** The name from the phone book, or an empty string. */
+  readonly name: string
+  readonly lampState: KeyState
+}
+export type PersonTile = PersonStatus & { readonly kind: 'person' }
+export type Tile = DeviceTile | PersonTile
+
+export const idOf = (tile: Tile): string =>
+  `${tile.kind} ${tile.kind === 'person' ? tile.person.number : tile.device}`
+
+export const shownStateOf = ({ lampState }: Tile): string =>
+  lampState.lastKnownAt === undefined ? String(lampState.value) : lastKnownState
+
+export interface LampRow {
+  readonly top: number
+  readonly height: number
+  readonly group: string
+  /** Total number of lamps in this row's group. */
+  readonly groupSize: number
+  readonly columns: number
+  /** Empty if the row is a group heading. */
+  readonly tiles: readonly Tile[]
+  /** Index of the row's first tile among all tiles that pass the filters. */
+  readonly firstIndex: number
+}
+
+/** Returns all tiles of a view. In the view by person, people take the place of their devices. */
+export function listTiles({ states, phoneBook }: LiveCluster, view: ViewSettings): Tile[] {
+  const isByPerson = view.group === 'person'
+  const statuses = isByPerson ? statusesOf(phoneBook.people, states) : []
+  const tiles = statuses.map((status): Tile => ({ kind: 'person', ...status }))
+  for (const device of states.sortedDevices) {
+    if (isByPerson && phoneBook.ownerOf(device) !== undefined) continue
+    const name = phoneBook.nameOfDevice(device)
+    tiles.push({ kind: 'device', device, name, lampState: states.lampStateOf(device)! })
+  }
+  return tiles
+}
+
+export type TileGroup = readonly [name: string, tiles: readonly Tile[]]
+
+/** Groups the tiles that match the search and the state filter. */
+export function groupTiles(
+  tiles: readonly Tile[],
+  live: LiveCluster,
+  search: SearchFilter,
+  view: ViewSettings,
+): TileGroup[] {
+  const matching = tiles
+    .filter((tile) => view.state === '' || view.state === shownStateOf(tile))
+    .filter((tile) => view.search === '' || search(toSearchable(tile, live)))
+
+  if (view.group === 'server') {
+    return [...groupBy(matching, ({ lampState }) => live.nameOf(lampState.by))].sort(compareNames)
+  }
+  const groups = groupBy(matching, (tile) => (view.group === 'none' ? '' : headingOf(tile)))
+  return [...groups].sort((a, b) => rankOf(a) - rankOf(b) || compareNames(a, b))
+}
+
+const compareNames = ([a]: TileGroup, [b]: TileGroup): number => (a < b ? -1 : 1)
+
+/** Ranks people first, then phones, then other devices. */
+function rankOf([, [tile]]: TileGroup): number {
+  if (tile?.kind !== 'device') return 0
+  return isPhone(tile.device) ? 1 : 2
+}
+
+const headingOf = (tile: Tile): string =>
+  tile.kind === 'person' ? 'People' : (technologyPrefixPattern.exec(tile.device)?.[1] ?? 'Other')
+
+function toSearchable(tile: Tile, live: LiveCluster): Searchable {
+  const state = tile.lampState.value
+  const server = live.nameOf(tile.lampState.by)
+  const labels = tile.lampState.lastKnownAt === undefined ? [] : [lastKnownState]
+  if (tile.kind === 'device') return { names: [tile.device, tile.name], labels, server, state }
+
+  const { name, number, devices } = tile.person
+  for (const { kind, text, shortText = text } of tile.notes) labels.push(kind, text, shortText)
+  return { names: [name, number, ...devices.filter(isPhone)], labels, devices, server, state }
+}
+
+export function layOutRows(
+  groups: readonly TileGroup[],
+  density: ViewSettings['density'],
+  { width, height }: { readonly width: number; readonly height: number },
+): readonly LampRow[] {
+  // If a dense wall has room to spare, widen the tiles of people, so that their notes fit.
+  for (const personWidth of density === 'dense' ? roomyPersonWidths : []) {
+    const rows = layOutWithWidth(groups, density, width, personWidth)
+    const lastRow = rows.at(-1)
+    if (lastRow === undefined || lastRow.top + lastRow.height <= height) return rows
+  }
+  return layOutWithWidth(groups, density, width, tileSizes.person[density].width)
+}
+
+function layOutWithWidth(
+  groups: readonly TileGroup[],
+  density: ViewSettings['density'],
+  width: number,
+  personWidth: number,
+): readonly LampRow[] {
+  const rows: LampRow[] = []
+  let top = 0
+  let firstIndex = 0
+
+  for (const [group, allTiles] of groups) {
+    const groupSize = allTiles.length
+    const { kind } = allTiles[0]!
+    const size = tileSizes[kind][density]
+    const minWidth = 'width' in size ? size.width : denseWidthOf(allTiles)
+    const tileWidth = kind === 'person' ? personWidth : minWidth
+    const columns = Math.max(1, Math.floor(width / tileWidth))
+
+    if (group !== '') {
+      rows.push({ top, height: headingHeight, group, groupSize, columns, tiles: [], firstIndex })
+      top += headingHeight
+    }
+    for (let offset = 0; offset < groupSize; offset += columns) {
+      const tiles = allTiles.slice(offset, offset + columns)
+      rows.push({ top, height: size.height, group, groupSize, columns, tiles, firstIndex })
+      top += size.height
+      firstIndex += tiles.length
+    }
+  }
+  return rows
+}
+
+function denseWidthOf(tiles: readonly Tile[]): number {
+  const longestLabel = tiles
+    .filter((tile) => tile.kind === 'device')
+    .reduce((max, { device }) => Math.max(max, numberOf(device).length), 0)
+  return (
+    denseLampMetrics.mark +
+    denseLampMetrics.character * Math.min(longestLabel, denseLampMetrics.maxCharacters)
+  )
+}

@@ -1,0 +1,135 @@
+/** Turns the text in the web UI's search field into a filter for lamps and list items. */
+import { createGlobMatcher } from '../../engine/model/name.ts'
+import { parseCallerId } from '../../pbx/states/phone-number.ts'
+import { stateLabels } from './format.ts'
+import { groupBy } from './group-by.ts'
+
+/** The properties of a lamp or list item that a search can match. */
+export interface Searchable {
+  readonly names: readonly string[]
+  /**
+   * A person's devices. A term of letters alone does not match them, or "tom" would find everyone
+   * who has a `Custom:` device.
+   */
+  readonly devices?: readonly string[]
+  /**
+   * What the web UI says about the item, such as "Forwarding". A term matches only the beginning of
+   * a word, or "Ward" would find everyone who forwards her calls.
+   */
+  readonly labels?: readonly string[]
+  readonly server?: string
+  readonly state?: unknown
+}
+export type SearchFilter = (item: Searchable) => boolean
+
+/** Further words for a state: those of the hints, and the halves of "Ringing, in use". */
+const stateSynonyms: Readonly<Record<string, readonly string[]>> = {
+  NOT_INUSE: ['idle'],
+  ONHOLD: ['hold'],
+  RINGINUSE: ['ringing', 'in use'],
+}
+
+const splitTerms = (text: string): string[] => text.split(/[\s,]+/).filter((term) => term !== '')
+
+/**
+ * The states that each phrase selects in a search. Longer phrases come first, so that "not in use"
+ * is matched before "in use".
+ */
+const statesByPhrase = groupBy(
+  Object.entries(stateLabels)
+    .flatMap(([state, label]) =>
+      [state, label, ...(stateSynonyms[state] ?? [])].map((words) => ({
+        state,
+        phrase: splitTerms(words.toLowerCase()).join(' '),
+      })),
+    )
+    .sort((a, b) => b.phrase.length - a.phrase.length),
+  ({ phrase }) => phrase,
+)
+
+/**
+ * Creates a filter from the text in the search field. A term can be part of a name, a glob for a
+ * whole name (`PJSIP/*`), a server name or a state. An item must match all terms, regardless of
+ * their order, case and accents. A phone number is also read as the import reads it.
+ */
+export function createSearchFilter(text: string): SearchFilter {
+  const asTyped = createTermsFilter(text)
+  const [, before, number = ''] = /^(.*?)([+(\d][^\p{L}]*)/u.exec(text) ?? []
+  const callerId = parseCallerId(number)
+  if (callerId === undefined || callerId === number.trim()) return asTyped
+
+  const asCallerId = createTermsFilter(text.replace(before + number, () => `${before}${callerId} `))
+  return (item) => asTyped(item) || asCallerId(item)
+}
+
+function createTermsFilter(text: string): SearchFilter {
+  let remainingText = ` ${splitTerms(foldText(text)).join(' ')} `
+  const filters: SearchFilter[] = []
+  for (const [phrase, selected] of statesByPhrase) {
+    if (!remainingText.includes(` ${phrase} `)) continue
+    remainingText = remainingText.replace(` ${phrase} `, ' ')
+    filters.push(
+      (item) =>
+        selected.some(({ state }) => item.state === state) ||
+        item.names.some((name) => foldText(name).includes(phrase)),
+    )
+  }
+  filters.push(...splitTerms(remainingText).map(createWordFilter))
+  return (item) => filters.every((filter) => filter(item))
+}
+
+function createWordFilter(word: string): SearchFilter {
+  const matchesFolded = word.includes('*')
+    ? createGlobMatcher(word)
+    : (name: string) => name.includes(word)
+  const matches = (name: string): boolean => matchesFolded(foldText(name))
+  const canMatchDevices = /\P{L}/u.test(word)
+  // Many thousands of items share a few servers.
+  const resultsByServer = new Map<string, boolean>()
+
+  return ({ names, labels, devices, server = '' }) => {
+    if (!resultsByServer.has(server)) resultsByServer.set(server, matches(server))
+    if (resultsByServer.get(server) || names.some(matches)) return true
+    if (labels?.some((label) => ` ${foldText(label)}`.includes(` ${word}`)) === true) return true
+    return canMatchDevices && devices !== undefined && devices.some(matches)
+  }
+}
+
+/**
+ * What people type for apostrophes, and for the letters that Unicode does not split into a base
+ * letter and an accent.
+ */
+const plainLetters: Readonly<Record<string, string>> = {
+  '’': "'",
+  '‘': "'",
+  ʼ: "'",
+  '´': "'",
+  æ: 'ae',
+  đ: 'd',
+  ı: 'i',
+  ł: 'l',
+  ø: 'o',
+  œ: 'oe',
+  ß: 'ss',
+}
+const accentPattern = new RegExp(`[\\u0300-\\u036f${Object.keys(plainLetters).join('')}]`, 'g')
+
+/** Removing accents is too slow to repeat for a whole phone book at each keystroke. */
+const foldedTexts = new Map<string, string>()
+const maxFoldedTexts = 250_000
+const nonAsciiPattern = /[^ -~]/
+
+/** Converts text to lower case and removes its accents. */
+function foldText(text: string): string {
+  if (!nonAsciiPattern.test(text)) return text.toLowerCase()
+  const cached = foldedTexts.get(text)
+  if (cached !== undefined) return cached
+
+  const folded = text
+    .toLowerCase()
+    .normalize('NFD')
+    .replaceAll(accentPattern, (match) => plainLetters[match] ?? '')
+  if (foldedTexts.size >= maxFoldedTexts) foldedTexts.clear()
+  foldedTexts.set(text, folded)
+  return folded
+}
