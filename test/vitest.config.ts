@@ -9,34 +9,31 @@ assertPlatformIsSupported()
 
 const source = join(import.meta.dirname, '..', 'src')
 
-// A test file's path determines its tier. Files that match none of these patterns are in the quick
-// tier, which `npm test` runs.
-const slow = ['{test,bench/tests}/**/*.slow.test.ts']
-const long = ['test/**/*.long.test.ts']
-const e2e = ['test/e2e/**/*.test.ts']
-const debian = ['test/e2e/{asterisk,packages}/**/*.test.ts']
+// The end of a file's name selects its tier. All other files are quick, and `npm test` runs them.
+const slow = '{test,bench/tests}/**/*.slow.test.ts'
+const system = '{test,bench/tests}/**/*.system.test.ts'
 
 /** The files that only the full level runs. See `support/level.ts`. */
 const fullLevelOnly = isFullLevel
   ? []
   : [
-      'test/**/large-clusters.long.test.ts',
-      'test/e2e/asterisk/{dialplan,freepbx,migration,repetitions,returning-servers,sites}.test.ts',
-      'test/e2e/packages/{build,containers,mirror,upgrade}.test.ts',
-      'test/e2e/network/bench.test.ts',
-      'test/e2e/upgrade/public-interface.test.ts',
+      'test/engine/membership/large-clusters.slow.test.ts',
+      'test/engine/network/bench.system.test.ts',
+      'test/pbx/asterisk/{dialplan,freepbx,migration,repetitions,sites}.system.test.ts',
+      'test/packaging/{build,containers,mirror,upgrade}.system.test.ts',
+      'test/compat/public-interface.system.test.ts',
     ]
 
 /** Parts of the paths of the files that take longest, in descending order within each tier. */
 const longestFiles = [
-  'large-clusters.long',
-  'engine.long',
-  'packages/build',
-  'packages/upgrade',
-  'packages/debian',
+  'large-clusters.slow',
+  'engine.slow',
+  'packaging/build',
+  'packaging/upgrade',
+  'packaging/debian',
   'asterisk/setup',
   'asterisk/freepbx.',
-  'packages/',
+  'packaging/',
   'wan-links',
   'rolling-upgrade',
   'bench.slow',
@@ -84,7 +81,7 @@ const config: ViteUserConfig = defineConfig({
         test: {
           name: 'quick',
           include: ['{test,bench/tests}/**/*.test.ts'],
-          exclude: [...slow, ...long, ...e2e],
+          exclude: [slow, system],
           // Share modules between test files, because loading libp2p takes longer than running most
           // of these files. The slow tier does the same.
           isolate: false,
@@ -95,39 +92,27 @@ const config: ViteUserConfig = defineConfig({
           disableConsoleIntercept: true,
         },
       },
-      { extends: true, test: { name: 'slow', include: slow, isolate: false } },
-      // The long tier has a very generous timeout, because in CI it gets only the CPU time that the
-      // tests with real servers leave over.
       {
         extends: true,
         test: {
-          name: 'long',
-          include: long,
+          name: 'slow',
+          include: [slow],
           exclude: fullLevelOnly,
+          isolate: false,
           testTimeout: 4_500_000,
           execArgv: largeHeap,
         },
       },
-      // The files of the last two tiers run side by side like all others, so a test must bring its
-      // own namespaces, ports and directories.
+      // These files run side by side like all others, so a test must bring its own namespaces, ports
+      // and directories.
       {
         extends: true,
         test: {
-          name: 'live',
-          include: e2e,
-          exclude: [...debian, ...fullLevelOnly],
-          globalSetup: join(import.meta.dirname, 'support/build-web-ui.ts'),
-          sequence: { groupOrder: 1 },
-        },
-      },
-      {
-        extends: true,
-        test: {
-          name: 'asterisk',
-          include: debian,
+          name: 'system',
+          include: [system],
           exclude: fullLevelOnly,
           globalSetup: join(import.meta.dirname, 'support/build-web-ui.ts'),
-          sequence: { groupOrder: 2 },
+          sequence: { groupOrder: 1 },
           hookTimeout: 1_200_000,
         },
       },

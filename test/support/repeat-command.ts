@@ -12,8 +12,8 @@ beforeEach(({ task, onTestFailed }) => {
     const pattern = task.name.replaceAll(/[$'()*+?[\\\]^{|}]|^-/g, '.')
     process.stderr.write(`Repeat it with: ${command} -t '${pattern}'\n`)
 
-    // End-to-end tests often share their servers, so a test may depend on those before it.
-    if (name.startsWith('test/e2e/')) {
+    // System tests often share their servers, so a test may depend on those before it.
+    if (projectName === 'system') {
       process.stderr.write(`If it needs the tests before it: ${command}\n`)
     }
   })

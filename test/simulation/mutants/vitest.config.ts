@@ -21,7 +21,8 @@ const config: ViteUserConfig = defineConfig({
     },
   ],
   test: {
-    include: ['test/unit/cluster/**/*.test.ts'],
+    include: ['test/engine/**/*.test.ts'],
+    exclude: ['**/*.system.test.ts'],
     testTimeout: 4_500_000,
   },
 })

@@ -1,0 +1,142 @@
+/**
+ * Tests clusters that span several sites, in virtual time. `simulation/generators/sites.ts` tests
+ * them with random histories, and `engine/network/wan-links.system.test.ts` with real processes.
+ */
+import type { LineOptions, VirtualServer } from 'lampfield/testing'
+import { describe, expect, test } from 'vitest'
+import { atFullLevel } from '../../support/level.ts'
+import { toTuple } from '../../support/tuple.ts'
+import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
+import { waitUntil } from '../../support/virtual-wait.ts'
+
+/**
+ * Starts a head office and a branch with one server, whose only configured peer is server1. Every
+ * server publishes a device named after itself.
+ */
+async function startSites(officeCount: number, options: LineOptions) {
+  const cluster = new FaithfulCluster({ seed: 1 })
+  const offices = await cluster.add(officeCount)
+  const wanLink = cluster.hub.line([`server${officeCount + 1}`], options)
+  const [branch] = await addServers(cluster, 1, { peers: ['server1'] })
+  for (const { node, name } of cluster.servers) void node.set('device_state', name, 'INUSE')
+  return { cluster, offices, wanLink, branch }
+}
+
+const seesDeviceOf = ({ node }: VirtualServer, { name }: VirtualServer): boolean =>
+  node.get('device_state', name) !== undefined
+
+describe('failure detection across sites', () => {
+  test.for([3, ...atFullLevel(36)])(
+    'drops a silent near server of %i within 3 s, and a far one after 15 s (invariant 5)',
+    async (count) => {
+      const { cluster, offices, branch } = await startSites(count, { nat: true })
+      await cluster.pass(40_000)
+      for (const { node } of offices) {
+        const far = node.members().filter(({ distance }) => distance === 'far')
+        expect(far).toMatchObject([{ name: branch.name, silenceMaxMs: 15_000 }])
+      }
+      const silent = offices.pop()!
+      silent.kill({ power: true })
+      await waitUntil(
+        cluster,
+        () => !offices.some((office) => seesDeviceOf(office, silent)),
+        3000,
+        10,
+      )
+      await cluster.pass(20_000)
+      branch.kill({ power: true })
+      expect(
+        await cluster.until(
+          () => !offices.every((office) => seesDeviceOf(office, branch)),
+          10_000,
+          10,
+        ),
+      ).toBeUndefined()
+      await waitUntil(
+        cluster,
+        () => !offices.some((office) => seesDeviceOf(office, branch)),
+        5500,
+        10,
+      )
+    },
+  )
+
+  // The three durations put the failure at different points between two syncs with the site behind
+  // the saturated link.
+  test.for([32_000, 35_000, 39_000])(
+    'drops a relayed branch within 60 s, when another link has been saturated for %i ms (invariant 5)',
+    async (saturatedMs) => {
+      const { cluster, branch } = await startSites(1, { roundTripMs: 150, nat: true })
+      cluster.hub.line(['server3'], { roundTripMs: 150, nat: true })
+      const slowLinkOptions = { roundTripMs: 600, kbitPerSecond: 1000, bufferMs: 3000 }
+      const wanLink = cluster.hub.line(['server4', 'server5'], slowLinkOptions)
+      const [viewer] = await addServers(cluster, 3, { peers: ['server1'] })
+      await cluster.pass(30_000)
+      wanLink.isFull = true
+      await cluster.pass(saturatedMs)
+      expect(seesDeviceOf(viewer, branch)).toBe(true)
+
+      branch.kill({ power: true })
+      await waitUntil(cluster, () => !seesDeviceOf(viewer, branch), 60_000, 100)
+    },
+  )
+
+  test('notices the crash of a far server at once if its port is reachable', async () => {
+    const { cluster, offices, branch } = await startSites(1, {})
+    await cluster.pass(10_000)
+    offices[0]!.kill()
+    await waitUntil(cluster, () => !seesDeviceOf(branch, offices[0]!), 500)
+  })
+
+  test('classifies a server as near or far by its round trip', async () => {
+    for (const [roundTripMs, distance] of [
+      [2, 'near'],
+      [8, 'far'],
+    ] as const) {
+      const { cluster, branch } = await startSites(1, { roundTripMs, kbitPerSecond: 1000 })
+      await cluster.pass(10_000)
+      expect(branch.node.members()[1]).toMatchObject({ distance })
+    }
+  })
+})
+
+describe('joining across sites', () => {
+  test('waits for the states behind a saturated link, without a firewall alarm', async () => {
+    const { cluster, offices, wanLink, branch } = await startSites(1, { bufferMs: 3000, nat: true })
+    wanLink.isFull = true
+    const alarms: string[] = []
+    branch.node.addEventListener('alarm', ({ detail }) => alarms.push(detail.sentence))
+    expect(await cluster.until(() => branch.node.hasJoined(), 60_000, 100)).toBeGreaterThan(20_000)
+    expect(seesDeviceOf(branch, offices[0]!)).toBe(true)
+    expect(alarms).toEqual([])
+  })
+
+  test('waits for a known branch until it reconnects or times out', async () => {
+    const { cluster, offices, wanLink, branch } = await startSites(1, { nat: true })
+    const [office] = toTuple(1, offices)
+    for (const outageMs of [6000, 60_000]) {
+      await cluster.pass(20_000)
+      wanLink.isOut = true
+      const outageStartedAt = cluster.clock.now()
+      cluster.clock.after(outageMs, () => (wanLink.isOut = false))
+      await office.stop({ returnMs: 5000 })
+      await office.start()
+      await waitUntil(cluster, () => office.node.hasJoined(), 15_100, 100)
+      expect(cluster.clock.now() - outageStartedAt).toBeGreaterThan(Math.min(outageMs, 15_000))
+      expect(seesDeviceOf(office, branch)).toBe(outageMs < 15_000)
+    }
+  })
+})
+
+describe('check', () => {
+  test('reports a server with a different heartbeat_ms', async () => {
+    const cluster = new FaithfulCluster({ seed: 1 })
+    const [first] = await cluster.add(1)
+    await cluster.add(1, { heartbeatMs: 5000 })
+    await cluster.pass(3000)
+    expect(await cluster.letRun(first!.node.check())).toMatchObject({
+      agreed: false,
+      alarms: [expect.stringMatching(/^heartbeat_ms is 5000 on server2.* and 1000 on this server/)],
+    })
+  })
+})

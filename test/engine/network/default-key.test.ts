@@ -1,0 +1,93 @@
+/** Tests the cluster key of nodes that were given none, on loopback. */
+import {
+  chmodSync,
+  existsSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
+import { join } from 'node:path'
+import { createNode, type Node, type NodeOptions } from 'lampfield'
+import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { makeTempDirectory } from '../../support/machine.ts'
+
+const directory = makeTempDirectory()
+
+afterEach(() => {
+  vi.unstubAllEnvs()
+})
+
+/** Makes `home` the home directory, and returns the path of the key in it. */
+function useHome(home = mkdtempSync(join(directory, 'home-'))): string {
+  for (const name of ['HOME', 'USERPROFILE']) vi.stubEnv(name, home)
+  return join(home, '.lampfield.key')
+}
+
+async function startNode(options: NodeOptions = {}): Promise<Node> {
+  const node = createNode({ mdns: false, listen: ['127.0.0.1:0'], ...options })
+  onTestFinished(() => node.stop())
+  await node.start()
+  return node
+}
+
+describe('the default key', () => {
+  test('connects the nodes of one account, and a program that is given its text', async () => {
+    const keyFile = useHome()
+    const first = await startNode()
+    await startNode({ peers: first.addresses() })
+    await startNode({ peers: first.addresses(), clusterKey: readFileSync(keyFile, 'utf8') })
+
+    await expect.poll(() => first.members()).toHaveLength(3)
+    expect(readdirSync(join(keyFile, '..'))).toEqual(['.lampfield.key'])
+  })
+
+  test('differs between accounts', async () => {
+    const keys = new Set<string>()
+    for (let account = 0; account < 2; account += 1) {
+      const keyFile = useHome()
+      await startNode()
+      keys.add(readFileSync(keyFile, 'utf8'))
+    }
+    expect(keys.size).toBe(2)
+  })
+
+  test.skipIf(process.platform === 'win32')('is private, and refused once it is not', async () => {
+    const keyFile = useHome()
+    await startNode()
+    expect(statSync(keyFile).mode & 0o777).toBe(0o600)
+
+    chmodSync(keyFile, 0o644)
+    await expect(startNode()).rejects.toThrow('chmod 600')
+  })
+
+  test('is not replaced if it is damaged', async () => {
+    const keyFile = useHome()
+    writeFileSync(keyFile, 'abc', { mode: 0o600 })
+
+    await expect(startNode()).rejects.toThrow('it is not a key file')
+    expect(readFileSync(keyFile, 'utf8')).toBe('abc')
+  })
+
+  test('is in the data directory if there is no home, and stays there', async () => {
+    const dataDirectory = join(directory, 'data')
+    useHome(join(directory, 'nonexistent'))
+    await expect(startNode()).rejects.toThrow('give createNode a clusterKey or a dataDirectory')
+
+    await (await startNode({ dataDirectory })).stop()
+    expect(existsSync(join(dataDirectory, '.lampfield.key'))).toBe(true)
+
+    const keyFileAtHome = useHome()
+    await startNode({ dataDirectory })
+    expect(existsSync(keyFileAtHome)).toBe(false)
+  })
+
+  test('is not generated for a node that was given a key, which must not be empty', async () => {
+    const keyFile = useHome()
+    await startNode({ clusterKey: new Uint8Array(32) })
+    expect(existsSync(keyFile)).toBe(false)
+
+    expect(() => createNode({ clusterKey: [] })).toThrow('every cluster has a key')
+  })
+})

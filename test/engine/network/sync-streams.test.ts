@@ -1,0 +1,92 @@
+/** Counts the parts of a sync response that are read in each turn of the event loop. */
+import { randomBytes } from 'node:crypto'
+import { gossipsub } from '@chainsafe/libp2p-gossipsub'
+import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { systemClock } from '../../../src/engine/clock.ts'
+import { silentLog } from '../../../src/engine/log.ts'
+import { createIdentity } from '../../../src/engine/network/identity.ts'
+import { createLibp2pNode, type Libp2pNode } from '../../../src/engine/network/libp2p-node.ts'
+import { sendSyncRequest, serveSyncRequest } from '../../../src/engine/network/sync-streams.ts'
+import { Telemetry } from '../../../src/engine/telemetry.ts'
+
+afterEach(() => {
+  vi.restoreAllMocks()
+})
+
+async function startNode(): Promise<Libp2pNode> {
+  const node = await createLibp2pNode({
+    identity: createIdentity(),
+    listen: ['/ip4/127.0.0.1/tcp/0'],
+    pubsub: gossipsub(),
+    mdns: undefined,
+    gater: {},
+    privateNetwork: { protect: async (socket) => socket },
+    telemetry: new Telemetry(silentLog, systemClock),
+  })
+  onTestFinished(() => node.stop())
+  await node.start()
+  return node
+}
+
+interface Response {
+  readonly parts: number
+  readonly partBytes: number
+  /** How long the reader takes for each part. */
+  readonly partMs?: number
+  /** How long the response takes to arrive. */
+  readonly delayMs?: number
+}
+
+/** Reads a response that has arrived as a whole. The clock moves only as `Response` says. */
+async function countPartsPerTurn(response: Response): Promise<number[]> {
+  const { parts, partBytes, partMs = 0, delayMs = 0 } = response
+  const client = await startNode()
+  const server = await startNode()
+  const connection = await client.dial(server.getMultiaddrs())
+
+  let now = performance.now()
+  vi.spyOn(performance, 'now').mockImplementation(() => now)
+  await server.handle('/sync', (stream) =>
+    serveSyncRequest(stream, () => {
+      now += delayMs
+      return Array.from({ length: parts }, () => randomBytes(partBytes))
+    }),
+  )
+
+  const counts: number[] = []
+  let isNewTurn = true
+  for await (const part of sendSyncRequest(connection, '/sync', Buffer.from('all'))) {
+    expect(part).toHaveLength(partBytes)
+    if (counts.length === 0) {
+      const isArriving = (): boolean =>
+        connection.streams.some(
+          ({ protocol, remoteWriteStatus }) =>
+            protocol === '/sync' && remoteWriteStatus !== 'closed',
+        )
+      await expect.poll(isArriving, { interval: 5 }).toBe(false)
+    }
+
+    if (isNewTurn) {
+      isNewTurn = false
+      counts.push(0)
+      setImmediate(() => (isNewTurn = true))
+    }
+    counts[counts.length - 1]! += 1
+    now += partMs
+  }
+  return counts
+}
+
+describe('reading a sync response', () => {
+  test('yields once for each 16 kB, however many parts they hold', async () => {
+    expect(await countPartsPerTurn({ parts: 60, partBytes: 1000 })).toEqual([17, 17, 17, 9])
+  })
+
+  test('yields after 16 ms if small parts are slow to apply', async () => {
+    expect(await countPartsPerTurn({ parts: 10, partBytes: 100, partMs: 5 })).toEqual([4, 4, 2])
+  })
+
+  test('does not yield within a short response that was slow to arrive', async () => {
+    expect(await countPartsPerTurn({ parts: 10, partBytes: 100, delayMs: 50 })).toEqual([10])
+  })
+})
