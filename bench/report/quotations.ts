@@ -25,6 +25,7 @@ export const quotations: readonly Quotation[] = [
   { file: 'README.md', section: 'bench', quote: formatConvergence },
   { file: 'README.md', section: 'recovery', quote: formatRecovery },
   { file: 'bench/README.md', section: 'bench', quote: formatFindings },
+  { file: 'bench/README.md', section: 'emulation', quote: formatEmulation },
 ]
 
 const daemon = 'Lampfield daemon'
@@ -45,8 +46,11 @@ function formatConvergence(tables: string): string {
   return [
     `Its first table is the time until all nodes agree. These are the medians for ${releaseOf(tables, 'cluster-size')}, with one process per node on a machine with ${cores} cores:`,
     markdownTable([['', ...columns], ...realRows, emulatedRow]),
-    `The last row is from [another benchmark suite](bench/measurements.md#large-clusters), which runs all nodes in one process and calculates the times as if each had its own processor. To match real nodes, it slows those processors down by a factor of ${slowdownOf(tables)}. That suite uses fewer devices, its partition silently drops packets, and its times do not include starting a process.`,
   ].join('\n\n')
+}
+
+function formatEmulation(tables: string): string {
+  return `The emulated row is from the suite [\`large-clusters\`](measurements.md#large-clusters), which runs all nodes in one process and calculates the times as if each had its own processor. To match real nodes, it slows those processors down by a factor of ${slowdownOf(tables)}. That suite uses fewer devices, its partition silently drops packets, and its times do not include starting a process.`
 }
 
 /** Reads the slowdown of the emulated hosts, with its range, from the text below their table. */

@@ -105,7 +105,7 @@ describe('the row of res_corosync', () => {
   })
 })
 
-test('the README quotes the whole row of the largest emulated cluster, and its slowdown', () => {
+test('the README quotes the largest emulated cluster, and the guide its slowdown', () => {
   const remark = 'The slowdown is 3 (2.5 to 4), from 3 samples.'
   const tables = publish(
     'large-clusters',
@@ -118,5 +118,5 @@ test('the README quotes the whole row of the largest emulated cluster, and its s
   const quotation = quote(tables, 'README.md', 'bench')
 
   expect(quotation).toMatch(/^\| 80 nodes, emulated \|( 70 ms +\|){5}$/m)
-  expect(quotation).toContain('a factor of 3 (2.5 to 4)')
+  expect(quote(tables, 'bench/README.md', 'emulation')).toContain('a factor of 3 (2.5 to 4)')
 })
