@@ -19,33 +19,48 @@ const fullLevelOnly = isFullLevel
   : [
       'test/engine/membership/large-clusters.slow.test.ts',
       'test/engine/network/bench.system.test.ts',
-      'test/pbx/asterisk/{dialplan,freepbx,migration,repetitions,sites}.system.test.ts',
+      'test/pbx/asterisk/{dialplan,freepbx,migration,repetitions,returning-servers,sites}.system.test.ts',
       'test/packaging/{build,containers,mirror,upgrade}.system.test.ts',
       'test/compat/public-interface.system.test.ts',
     ]
 
-/** Parts of the paths of the files that take longest, in descending order within each tier. */
-const longestFiles = [
-  'large-clusters.slow',
-  'engine.slow',
-  'packaging/build',
-  'packaging/upgrade',
-  'packaging/debian',
-  'asterisk/setup',
-  'asterisk/freepbx.',
-  'packaging/',
-  'wan-links',
-  'rolling-upgrade',
-  'bench.slow',
-  'answers.slow',
+/**
+ * The slow files that compute for long in virtual time. They run after the other slow files, each
+ * in a process of its own with a large heap and a low priority.
+ */
+const longSimulations = [
+  'test/simulation/{engine,everyday}.slow.test.ts',
+  'test/engine/rolling-update.slow.test.ts',
+  'test/engine/membership/{convergence,large-clusters,silent-servers,sites}.slow.test.ts',
+  'test/engine/replication/{lasting,lasting-cost}.slow.test.ts',
 ]
 
-/** Starts the longest files first. Otherwise one of them could run last and alone. */
-class LongestFirst extends BaseSequencer {
+/**
+ * The files that start first within their tier. Long files lead, because one of them could otherwise
+ * run last and alone. The system tests on Debian precede all other system tests, which suffer more
+ * from a busy CPU: `.ci/run` runs the slow tier at the same time, and that ends at a low priority.
+ */
+const firstFiles = [
+  /large-clusters\.slow/,
+  /engine\.slow/,
+  /bench\.slow/,
+  /answers\.slow/,
+  /test\/packaging\/build\.system/,
+  /test\/packaging\/upgrade\.system/,
+  /test\/packaging\/debian\.system/,
+  /test\/pbx\/asterisk\/setup\.system/,
+  /test\/pbx\/asterisk\/freepbx\.system/,
+  /test\/packaging\/.*\.system/,
+  /test\/pbx\/.*\.system/,
+  /wan-links\.system/,
+  /rolling-upgrade\.system/,
+]
+
+class Sequencer extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
     const rankOf = ({ moduleId }: TestSpecification): number => {
-      const index = longestFiles.findIndex((part) => moduleId.includes(part))
-      return index === -1 ? longestFiles.length : index
+      const index = firstFiles.findIndex((pattern) => pattern.test(moduleId))
+      return index === -1 ? firstFiles.length : index
     }
     return (await super.sort(files)).sort((a, b) => rankOf(a) - rankOf(b))
   }
@@ -74,7 +89,7 @@ const config: ViteUserConfig = defineConfig({
       reporter: ['text-summary', 'html', 'json'],
       reportOnFailure: true,
     },
-    sequence: { sequencer: LongestFirst },
+    sequence: { sequencer: Sequencer },
     projects: [
       {
         extends: true,
@@ -97,8 +112,19 @@ const config: ViteUserConfig = defineConfig({
         test: {
           name: 'slow',
           include: [slow],
-          exclude: fullLevelOnly,
+          exclude: [...longSimulations, ...fullLevelOnly],
           isolate: false,
+        },
+      },
+      {
+        extends: true,
+        test: {
+          name: 'slow-simulations',
+          include: longSimulations,
+          exclude: fullLevelOnly,
+          setupFiles: [join(import.meta.dirname, 'support/low-priority.ts')],
+          sequence: { groupOrder: 1 },
+          // On a busy machine, the low priority leaves these files very little CPU time.
           testTimeout: 4_500_000,
           execArgv: largeHeap,
         },
@@ -112,7 +138,7 @@ const config: ViteUserConfig = defineConfig({
           include: [system],
           exclude: fullLevelOnly,
           globalSetup: join(import.meta.dirname, 'support/build-web-ui.ts'),
-          sequence: { groupOrder: 1 },
+          sequence: { groupOrder: 2 },
           hookTimeout: 1_200_000,
         },
       },

@@ -1,4 +1,4 @@
-/** Implements `npm run build:program`, which bundles the `lampfield` command. */
+/** Bundles the `lampfield` command. `npm run build` runs this file. */
 import { chmodSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'

@@ -1,6 +1,6 @@
 /**
  * Runs the script with which the Debian package decides whether it may replace a node of 1.7.
- * `e2e/packages/upgrade.test.ts` follows the printed steps on real servers.
+ * `packaging/upgrade.system.test.ts` follows the printed steps on real servers.
  */
 import { spawn, spawnSync } from 'node:child_process'
 import { mkdtempSync, writeFileSync } from 'node:fs'

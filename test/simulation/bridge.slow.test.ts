@@ -6,7 +6,7 @@ describe('random histories of the bridge', () => {
   test.each(seedsOf({ gate: 4, full: 10 }))(
     'invariants 11 and 21 hold with seed %i',
     async (seed) => {
-      await withRepeatCommand(simulateBridge(seed), `npm run simulate:bridge -- 1 ${seed}`)
+      await withRepeatCommand(simulateBridge(seed), `npm run simulate -- bridge 1 ${seed}`)
     },
   )
 })

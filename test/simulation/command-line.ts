@@ -1,14 +1,14 @@
-/** Parses the command lines of the `simulate` scripts, with `--help` and one-line errors. */
+/** Parses the command lines of `npm run simulate`, with `--help` and one-line errors. */
 import { Command, InvalidArgumentError } from 'commander'
 
 /**
- * Creates the parser for an npm script. A wrong command line exits with 2, so that it cannot be
- * mistaken for a failed history, which exits with 1.
+ * Creates the parser for the arguments that follow `npm run ${script}`. A wrong command line exits
+ * with 2, so that it cannot be mistaken for a failed history, which exits with 1.
  */
 export function createCommand(script: string, description: string): Command {
-  return new Command(`npm run ${script} --`)
+  return new Command(`npm run ${script}`)
     .description(description)
-    .showHelpAfterError(`"npm run ${script} -- --help" lists the options.`)
+    .showHelpAfterError(`"npm run ${script} --help" lists the options.`)
     .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : 2))
 }
 

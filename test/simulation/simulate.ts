@@ -26,7 +26,7 @@ const kinds = {
 type Kind = keyof typeof kinds
 const kindNames = Object.keys(kinds) as Kind[]
 
-const command = createHistoryCommand('simulate', 'Runs random histories of the engine.')
+const command = createHistoryCommand('simulate --', 'Runs random histories of the engine.')
   .option('--mixed', 'give each server its own settings (--topologies, --lasting, --joins)', false)
   .optionsGroup('The kind of history (choose one):')
   .option('--servers <count>', 'this many servers on one LAN', parseWholeNumber, 8)
@@ -34,6 +34,14 @@ for (const name of kindNames) {
   const otherKinds = ['servers', ...kindNames].filter((other) => other !== name)
   command.addOption(new Option(`--${name}`, kinds[name].help).conflicts(otherKinds))
 }
+command.addHelpText(
+  'after',
+  `
+Other simulations, each with its own --help:
+  npm run simulate -- bridge     random histories of servers with a scripted Asterisk
+  npm run simulate -- everyday   compares two releases in everyday scenarios
+  npm run simulate -- mutants    checks that a history or test catches each mutant`,
+)
 command.parse()
 
 const [historyCount, firstSeed] = command.processedArgs as [number, number]

@@ -11,7 +11,7 @@ import type { TestProject } from 'vitest/node'
 const resultPattern = /^(skipped, because this is missing|Repeat it with|Still running): /
 
 export function setup({ vitest }: TestProject): () => void {
-  // `npm run coverage` also runs the slow tests, which may print.
+  // The tests of the other tiers may print.
   if (vitest.projects.length > 1) return () => {}
 
   const outputs: { text: string }[] = []

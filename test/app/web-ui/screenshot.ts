@@ -1,6 +1,8 @@
 /**
- * `npm run screenshot [FILE]` regenerates the screenshot in the README. It shows the web UI of one
- * of three daemons on loopback, with the people of a sample office.
+ * Regenerates the screenshot in the README. It shows the web UI of one of three daemons on loopback,
+ * with the people of a sample office.
+ *
+ * Usage: `npm run build && npx tsx test/app/web-ui/screenshot.ts [FILE]`
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'

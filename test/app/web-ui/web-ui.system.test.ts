@@ -286,7 +286,11 @@ describe('the web UI', () => {
 
   fullTest('shows three connected daemons in the screenshot', async () => {
     const path = join(alpha.directory, 'screenshot.png')
-    const { stdout } = await promisify(execFile)('npm', ['run', 'screenshot', path], { cwd: root })
+    const { stdout } = await promisify(execFile)(
+      'npx',
+      ['tsx', 'test/app/web-ui/screenshot.ts', path],
+      { cwd: root },
+    )
     expect(stdout).toContain('3 servers alive, 0 dead, 3 connections')
     expect(readFileSync(path).subarray(1, 4).toString()).toBe('PNG')
   })

@@ -9,7 +9,10 @@ const releases = Object.keys(revisions)
 const releaseOption = (flags: string, help: string, fallback: string): Option =>
   new Option(flags, help).choices(['today', ...releases]).default(fallback)
 
-const command = createCommand('simulate:everyday', 'Compares two releases in everyday scenarios.')
+const command = createCommand(
+  'simulate -- everyday',
+  'Compares two releases in everyday scenarios.',
+)
   .argument('[pattern...]', 'a regular expression that selects cases by their name')
   .addOption(releaseOption('--of <release>', 'the release to judge', 'today'))
   .addOption(releaseOption('--against <release>', 'the release to compare with', releases.at(-1)!))

@@ -9,7 +9,7 @@
  * In every fourth history, the second server is a warm spare of the first, and some servers have a
  * queue of the same name.
  *
- * Usage: `npm run simulate:bridge -- [histories] [first seed] [--verbose] [--hash] [--trace]`
+ * Usage: `npm run simulate -- bridge [histories] [first seed] [--verbose] [--hash] [--trace]`
  */
 import assert from 'node:assert/strict'
 import { every } from '../../../src/engine/clock.ts'
@@ -19,8 +19,6 @@ import type { MailboxCounts } from '../../../src/pbx/states/mailbox.ts'
 import type { Counts } from '../../support/bridge/scripted-asterisk.ts'
 import { VirtualSite } from '../../support/bridge/virtual-site.ts'
 import { waitUntilAllAlive, waitUntil } from '../../support/virtual-wait.ts'
-import { BridgeFingerprint } from '../bridge-fingerprint.ts'
-import { createHistoryCommand, runHistories, type HistoryFlags } from '../run-histories.ts'
 import { ReportAlarmOracle } from './bridge-alarm.ts'
 import { RandomHistory } from './random-history.ts'
 import type { HistoryOptions } from './settings.ts'
@@ -754,27 +752,3 @@ class BridgeHistory extends RandomHistory {
 /** Runs the bridge history for a seed, and rejects if it violates an invariant. */
 export const simulateBridge = (seed: number, options: BridgeOptions = {}): Promise<void> =>
   new BridgeHistory(seed, options).run()
-
-if (process.argv[1] === import.meta.filename) {
-  const description = 'Runs random histories of servers with a scripted Asterisk.'
-  const command = createHistoryCommand('simulate:bridge', description).parse()
-  const [count, firstSeed] = command.processedArgs as [number, number]
-  const values = command.opts<HistoryFlags>()
-  const run = {
-    firstSeed,
-    count,
-    stopsAtFailure: values.first,
-    hasOwnOutput: values.verbose || values.hash || values.trace,
-    commandOf: (seed: number) => `npm run simulate:bridge -- 1 ${seed}`,
-  }
-  await runHistories(run, async (seed) => {
-    const fingerprint = values.hash || values.trace ? new BridgeFingerprint() : undefined
-    const onEffect = (effect: string): void => {
-      const line = fingerprint?.add(effect)
-      if (values.trace) process.stdout.write(`${line}\n`)
-    }
-    await simulateBridge(seed, { isVerbose: values.verbose, onEffect }).finally(() => {
-      if (fingerprint !== undefined) process.stdout.write(`seed ${seed}: ${fingerprint.digest()}\n`)
-    })
-  })
-}

@@ -3,7 +3,7 @@
  * a history or test fails with the bug and passes without it.
  */
 import { execFile, spawn } from 'node:child_process'
-import { readFile, realpath } from 'node:fs/promises'
+import { readFile } from 'node:fs/promises'
 import { availableParallelism } from 'node:os'
 import { dirname } from 'node:path'
 import { createInterface } from 'node:readline'
@@ -21,6 +21,9 @@ import { compilePattern } from './pattern.ts'
  * one history in a hundred catches escapes the search with a probability of 2 in a billion.
  */
 const maxSeed = 2000
+
+// The child processes inherit this, because some mutants need a test in its real size.
+process.env['TEST_LEVEL'] = 'full'
 
 /**
  * Pins `import.meta.dirname` in support/bundle.ts to its source location. The bundled simulator
@@ -68,7 +71,7 @@ async function runNode(args: string[], env = {}): Promise<RunResult> {
 }
 
 const simulatorPathOf = (kind: SimulationKind): string =>
-  kind === 'bridge' ? 'test/simulation/generators/bridge.ts' : 'test/simulation/simulate.ts'
+  kind === 'bridge' ? 'test/simulation/simulate-bridge.ts' : 'test/simulation/simulate.ts'
 
 const controlBuilds: Record<string, Promise<string>> = {}
 
@@ -115,16 +118,14 @@ async function buildMutant(
 }
 
 /** Returns the arguments with which Node.js runs `count` histories in a build of the simulator. */
-async function simulatorArguments(
+function simulatorArguments(
   program: string,
   { kind, mutant: { servers } }: Job,
   { firstSeed, count }: { firstSeed: number; count: number },
-): Promise<string[]> {
+): string[] {
   return [
     ...largeHeap,
-    // Resolve symlinks, because the bridge simulator only starts if `process.argv[1]` is its real
-    // path.
-    await realpath(program),
+    program,
     `${count}`,
     `${firstSeed}`,
     ...(kind === 'network' || kind === 'bridge' ? [] : [`--${kind}`]),
@@ -147,7 +148,7 @@ interface Detection {
 /** Runs histories on a mutated build until one violates an invariant. */
 async function searchHistories(job: Job, buildName: string): Promise<Detection | undefined> {
   const program = await buildMutant(job.kind, job.mutant, buildName)
-  const args = await simulatorArguments(program, job, { firstSeed: 1, count: maxSeed })
+  const args = simulatorArguments(program, job, { firstSeed: 1, count: maxSeed })
   const search = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'ignore'] })
 
   for await (const line of createInterface(search.stdout)) {
@@ -157,7 +158,7 @@ async function searchHistories(job: Job, buildName: string): Promise<Detection |
     search.kill()
     const control = await buildControl(job.kind)
     const seeds = { firstSeed: Number(seed), count: 1 }
-    return { reason, controlArguments: await simulatorArguments(control, job, seeds) }
+    return { reason, controlArguments: simulatorArguments(control, job, seeds) }
   }
   return undefined
 }
@@ -197,7 +198,7 @@ const allJobs: Job[] = Object.entries(mutantsByKind)
   .map((job, index) => ({ ...job, number: index + 1 }))
 
 const command = createCommand(
-  'simulate:faults',
+  'simulate -- mutants',
   'Checks that a history or test catches each mutant.',
 )
   .argument('[numbers...]', `the mutants to run, from 1 to ${allJobs.length} (default: all)`)
