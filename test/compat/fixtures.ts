@@ -31,6 +31,8 @@ export const fixtures = [
   { since: '1.2', data: '1.5', bridge: '0.6' },
   // The journal of mailboxes records the lamps that the node has lit.
   { since: '1.6', data: '1.5', bridge: '1.6' },
+  // A known server has the number of its incarnation.
+  { since: '2.0', data: '2.0', bridge: '1.6' },
 ] as const
 
 /** The releases that have a `bridge-*` folder. */
