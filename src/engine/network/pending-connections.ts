@@ -17,10 +17,11 @@ interface PendingConnection {
 export class PendingConnections {
   readonly #bySocket = new Map<MultiaddrConnection, PendingConnection>()
 
+  /** A socket is active from its first bytes on. One that stays silent is only a probe of the port. */
   add(socket: MultiaddrConnection): void {
     if (this.#bySocket.has(socket) || socket.status !== 'open') return
 
-    const pending = { socket, lastDataAt: performance.now() }
+    const pending = { socket, lastDataAt: Number.NEGATIVE_INFINITY }
     this.#bySocket.set(socket, pending)
     socket.addEventListener('close', () => this.#bySocket.delete(socket))
     socket.addEventListener('message', () => {
@@ -31,7 +32,10 @@ export class PendingConnections {
   setPeer(socket: MultiaddrConnection, peer: string): void {
     this.add(socket)
     const pending = this.#bySocket.get(socket)
-    if (pending !== undefined) pending.peer = peer
+    if (pending === undefined) return
+
+    pending.peer = peer
+    pending.lastDataAt = performance.now()
   }
 
   /** Call this once the peer's connections can carry messages. */
