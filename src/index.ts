@@ -5,7 +5,8 @@
  * @packageDocumentation
  */
 
-export { createNode, Node, type NodeStatus } from './engine/node.ts'
+export { createNode, defineChannel, Node, type NodeOptions, type WatchOptions } from './pbx/node.ts'
+export type { NodeStatus } from './engine/node.ts'
 export type {
   LeaderOptions,
   RoundTripOptions,
@@ -13,9 +14,8 @@ export type {
   StartOptions,
   StopOptions,
   WaitOptions,
-  WatchOptions,
 } from './engine/node-arguments.ts'
-export type { ChannelOption, NodeOptions } from './engine/options.ts'
+export type { ChannelOption } from './engine/options.ts'
 export type * from './engine/views.ts'
 export type { WatchedChange } from './engine/watch.ts'
 export { type ListenerOptions, type NodeEvent, TypedEventTarget } from './engine/event-target.ts'
@@ -25,16 +25,15 @@ export { pinoLog, type Log, type PinoLike } from './engine/log.ts'
 export type { Identity } from './engine/network/identity.ts'
 export type { Network, NetworkHandlers } from './engine/network/network.ts'
 export type { Storage } from './engine/storage/storage.ts'
-export {
-  defineChannel,
-  type AnyChannel,
-  type Channel,
-  type ChannelDefinition,
-  type ChannelReference,
-  type ChannelRole,
-  type StandardSchema,
-  type SummaryOf,
-  type ValueOf,
+export type {
+  AnyChannel,
+  Channel,
+  ChannelDefinition,
+  ChannelReference,
+  ChannelRole,
+  StandardSchema,
+  SummaryOf,
+  ValueOf,
 } from './engine/model/channel.ts'
 export type { Condition, ConditionKind, Severity } from './engine/model/condition.ts'
 export { deviceStates, type DeviceState } from './pbx/states/device-state.ts'
@@ -42,7 +41,6 @@ export type { EntityId } from './engine/model/entity-id.ts'
 export { LampfieldError, type ErrorCode } from './engine/model/error.ts'
 export type { MailboxCounts } from './pbx/states/mailbox.ts'
 export {
-  deviceStateReducer,
   isFiniteNumber,
   latestReducer,
   maxReducer,
@@ -54,3 +52,4 @@ export {
   type Entry,
   type Reducer,
 } from './engine/model/reducer.ts'
+export { deviceStateReducer } from './pbx/states/reducers.ts'

@@ -94,7 +94,7 @@ export interface SetOptions {
 
 /** Options for `Node.watch`. */
 export interface WatchOptions<Reference extends ChannelReference> extends WaitOptions {
-  /** The channel to watch, unless it is the first argument. Default: `device_state`. */
+  /** The channel to watch, unless it is the first argument. Default: that of the profile. */
   readonly channel?: Reference | undefined
   /** Whether to report the current values first, as changes from `undefined`. Default: `false`. */
   readonly initial?: boolean | undefined

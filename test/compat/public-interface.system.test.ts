@@ -104,6 +104,12 @@ async function httpInterfaceOf(program: string, t: TestContext): Promise<string[
   ]
 }
 
+/** Lists the members of a class, including those that it inherits. */
+const membersOf = (prototype: object | null = null): string[] =>
+  prototype === null || prototype === Object.prototype
+    ? []
+    : [...Object.getOwnPropertyNames(prototype), ...membersOf(Object.getPrototypeOf(prototype))]
+
 describe('the public interface of earlier releases', () => {
   test('still has every command and flag', async () => {
     expectNoneRemoved(await Promise.all(programs.map((program) => commandsOf(program))), 60)
@@ -145,7 +151,7 @@ describe('the public interface of earlier releases', () => {
       }
       return Object.entries<any>(classes).flatMap(([name, value]) => [
         name,
-        ...Object.getOwnPropertyNames(value.prototype ?? {}).map((member) => `${name}.${member}`),
+        ...membersOf(value.prototype).map((member) => `${name}.${member}`),
       ])
     }
     const sources = [

@@ -3,7 +3,7 @@
  * `npm run manual` records them again.
  */
 import { describe, expect, test, vi } from 'vitest'
-import type { NodeOptions } from '../../src/engine/options.ts'
+import type { NodeOptions } from '../../src/pbx/node.ts'
 import type { DeviceState } from '../../src/pbx/states/device-state.ts'
 import { entityIdOf, VirtualServer } from '../../src/testing/virtual-cluster.ts'
 import { Timeline, type Focus } from '../support/timeline.ts'

@@ -1,7 +1,7 @@
 /** Sums up a person's devices and mailboxes: the state of her BLF key, and notes in words. */
 import { isDeviceState, type DeviceState } from '../../pbx/states/device-state.ts'
 import { hintStateOf } from '../../pbx/states/hint.ts'
-import { isCustomDevice } from '../../engine/model/name.ts'
+import { isCustomDevice } from '../../pbx/states/device-name.ts'
 import { memberOfQueuePause, pauseDeviceOf } from '../../pbx/states/user-devices.ts'
 import {
   featureOfLamp,

@@ -4,7 +4,7 @@
  * it.
  */
 import type { BuiltInChannelName } from '../../pbx/states/built-in-channels.ts'
-import type { BuiltInValues } from '../../engine/model/channel.ts'
+import type { BuiltInValues } from '../../pbx/states/channels.ts'
 import { isPhone } from '../../pbx/states/device-name.ts'
 import type { DeviceState } from '../../pbx/states/device-state.ts'
 import type { ChangeEvent, OwnerEvent, SnapshotEvent } from '../api/schemas.ts'

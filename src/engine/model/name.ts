@@ -1,4 +1,4 @@
-/** Validation, glob matching and shell quoting for device names, mailboxes and other keys. */
+/** Validation, glob matching and shell quoting for keys and other names. */
 /**
  * The maximum length of a key, in bytes. Names that Asterisk generates have at most 79 bytes, but
  * names that arrive over SIP can be longer.
@@ -6,7 +6,7 @@
 export const maxNameBytes = 512
 
 /**
- * Returns an error message if the name of a device, mailbox or other key is invalid. The message
+ * Returns an error message if a key or another name is invalid. The message
  * refers to the input as `noun`.
  */
 export function nameErrorMessage(
@@ -28,7 +28,7 @@ export function nameErrorMessage(
 
 /**
  * Returns a function that tests whether a name matches any of the glob patterns. `*` matches any
- * string, and matching is case-sensitive, as in Asterisk.
+ * string, and matching is case-sensitive.
  */
 export function createGlobMatcher(...patterns: readonly string[]): (name: string) => boolean {
   if (patterns.includes('*')) return () => true
@@ -57,12 +57,6 @@ function matchesGlob(name: string, literals: readonly string[]): boolean {
   }
   return true
 }
-
-/**
- * Returns whether a device is a `Custom:` device, whose state is set by users or applications
- * rather than by a channel driver. Like Asterisk, this ignores the case of the prefix.
- */
-export const isCustomDevice = (device: string): boolean => /^custom:./i.test(device)
 
 /** Formats a string as a single shell argument, quoting it only when necessary. */
 export const shellQuote = (text: string): string =>

@@ -1,7 +1,5 @@
 /** The `Reducer` interface and the built-in reducers. */
-import { combineDeviceStates, type DeviceState } from '../../pbx/states/device-state.ts'
 import type { EntityId } from './entity-id.ts'
-import type { MailboxCounts } from '../../pbx/states/mailbox.ts'
 
 /** The value that one node publishes for a key. */
 export interface Entry<Value = unknown> {
@@ -45,6 +43,11 @@ export interface Reducer<Value, Summary = Value> {
    * higher entity ID wins.
    */
   compare?: { method(a: Value, b: Value): number }['method'] | undefined
+  /**
+   * @internal For a result that equals none of the entries, returns the value of the entries that
+   * count as its cause.
+   */
+  causeOf?: { method(result: Summary): Value | undefined }['method'] | undefined
 }
 
 /**
@@ -68,23 +71,6 @@ export const newestOf = <TEntry extends Entry<any>>(
   reducer: Reducer<any, any>,
   entries: readonly TEntry[],
 ): TEntry => entries.reduce((a, b) => (isNewer(reducer, a, b) ? a : b))
-
-/** Combines device states using Asterisk's aggregation rules. */
-export const deviceStateReducer: Reducer<DeviceState> = {
-  name: 'asterisk',
-  reduce: (entries) =>
-    entries.length === 1 ? entries[0].value : combineDeviceStates(valuesOf(entries)),
-  explain(entries) {
-    const states = new Set(valuesOf(entries))
-    const result = combineDeviceStates(states)
-    if (entries.length === 1) return 'Only one server reports it.'
-    if (states.size === 1) return `All ${entries.length} servers that report it say ${result}.`
-    if (states.has(result)) {
-      return `${result} has the highest precedence of ${[...states].join(', ')}.`
-    }
-    return 'One server reports RINGING and another one reports that the device is in use: this gives RINGINUSE.'
-  },
-}
 
 /**
  * Returns a last-writer-wins reducer, which picks the newest entry from any node. This is the
@@ -112,16 +98,10 @@ export interface LatestReducer {
   explain(entries: Entries<unknown>): string
 }
 
-/**
- * Picks the most recently reported message counts for a mailbox, as Asterisk does. Timestamps can
- * tie when several servers report a mailbox for the first time. A tie goes to the report with more
- * new messages, and then to the report with more old messages.
- */
-export const mailboxReducer: Reducer<MailboxCounts> = createLatestReducer(
-  (a, b) => a.newMessages - b.newMessages || a.oldMessages - b.oldMessages,
-)
-
-function createLatestReducer<Value>(compare: (a: Value, b: Value) => number): Reducer<Value> {
+/** Creates a last-writer-wins reducer that breaks a tie of timestamps with `compare`. */
+export function createLatestReducer<Value>(
+  compare: (a: Value, b: Value) => number,
+): Reducer<Value> {
   const newest = (entries: Entries<Value>): Entry<Value> =>
     entries.reduce((a, b) => ((a.time - b.time || compare(a.value, b.value)) > 0 ? a : b))
   return {
@@ -180,4 +160,5 @@ export const minReducer: Reducer<number> = {
  */
 export const isFiniteNumber = (value: unknown): value is number => Number.isFinite(value)
 
-const valuesOf = <Value>(entries: Entries<Value>): Value[] => entries.map(({ value }) => value)
+export const valuesOf = <Value>(entries: Entries<Value>): Value[] =>
+  entries.map(({ value }) => value)

@@ -1,4 +1,5 @@
-/** Normalizes the Asterisk device names that users type or paste, such as `pjsip/alice`. */
+/** Classifies Asterisk's device names, and normalizes those that users type, such as `pjsip/alice`. */
+
 /**
  * The prefixes of Asterisk's channel drivers and device state providers, in the spelling that
  * Asterisk reports.
@@ -49,3 +50,9 @@ export function normalizeDeviceName(
  * provider, like `Custom:door`. A trunk cannot be told from a phone by its name.
  */
 export const isPhone = (device: string): boolean => /^[^/:@]+\/./.test(device)
+
+/**
+ * Returns whether a device is a `Custom:` device, whose state is set by users or applications
+ * rather than by a channel driver. Like Asterisk, this ignores the case of the prefix.
+ */
+export const isCustomDevice = (device: string): boolean => /^custom:./i.test(device)

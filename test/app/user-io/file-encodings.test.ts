@@ -6,6 +6,7 @@ import { readConfiguration } from '../../../src/app/daemon/configuration/configu
 import { readTokenFile } from '../../../src/app/api/token.ts'
 import { readOptions } from '../../../src/engine/options.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
+import { pbxProfile } from '../../../src/pbx/node.ts'
 
 const directory = makeTempDirectory()
 
@@ -88,7 +89,7 @@ describe('files as editors save them', () => {
       const bytes = encode(`/key/swarm/psk/1.0.0/\n/base16/\n${keys.join('\n')}\n`)
       const forms = variant.includes('UTF-16') ? [bytes] : [bytes, bytes.toString()]
       for (const clusterKey of forms) {
-        const { clusterKeys } = readOptions({ clusterKey })
+        const { clusterKeys } = readOptions({ clusterKey }, pbxProfile)
         expect(clusterKeys?.map((keyBytes) => Buffer.from(keyBytes).toString('hex'))).toEqual(keys)
       }
     },

@@ -12,12 +12,9 @@ import { combineDeviceStates } from '../../../src/pbx/states/device-state.ts'
 import { parseEntityId } from '../../../src/engine/model/entity-id.ts'
 import { extensionStateOf, parseHint } from '../../../src/pbx/states/hint.ts'
 import { parseMailbox } from '../../../src/pbx/states/mailbox.ts'
-import {
-  isCustomDevice,
-  createGlobMatcher,
-  nameErrorMessage,
-} from '../../../src/engine/model/name.ts'
-import { deviceStateReducer, mailboxReducer } from '../../../src/engine/model/reducer.ts'
+import { createGlobMatcher, nameErrorMessage } from '../../../src/engine/model/name.ts'
+import { isCustomDevice } from '../../../src/pbx/states/device-name.ts'
+import { deviceStateReducer, mailboxReducer } from '../../../src/pbx/states/reducers.ts'
 
 /**
  * The state that Asterisk itself computes for each pair of device states. Rows and columns are in

@@ -1,11 +1,9 @@
 import { describe, expect, test } from 'vitest'
-import { defineChannel } from '../../../src/engine/model/channel.ts'
+import { defineChannel } from '../../../src/pbx/node.ts'
 import { ClusterState } from '../../../src/engine/model/cluster-state.ts'
 import { deviceStates } from '../../../src/pbx/states/device-state.ts'
 import {
-  deviceStateReducer,
   latestReducer,
-  mailboxReducer,
   maxReducer,
   minReducer,
   sumReducer,
@@ -13,6 +11,7 @@ import {
   type Entry,
   type Reducer,
 } from '../../../src/engine/model/reducer.ts'
+import { deviceStateReducer, mailboxReducer } from '../../../src/pbx/states/reducers.ts'
 import { fc } from '../../support/properties.ts'
 
 /** Returns the reduced state of a key after its entries have arrived in the given order. */

@@ -9,6 +9,7 @@ import { Libp2pNetwork } from '../../../src/engine/network/libp2p-network.ts'
 import { fullTest } from '../../support/full-level.ts'
 import { sleep, until } from '../../support/wait.ts'
 import { startCluster } from '../../support/servers.ts'
+import { pbxProfile } from '../../../src/pbx/node.ts'
 
 /** In-process nodes on loopback, where `mayDial` acts as a firewall between each pair of nodes. */
 class FirewalledCluster {
@@ -45,7 +46,7 @@ class FirewalledCluster {
     }
     const node = createNode({
       ...nodeOptions,
-      network: () => new FirewalledNetwork(readOptions(nodeOptions)),
+      network: () => new FirewalledNetwork(readOptions(nodeOptions, pbxProfile)),
     })
     this.t.onTestFinished(async () => {
       this.nodes.length = 0

@@ -256,10 +256,64 @@ function exportsOf(path: string): Declaration[] {
       return names?.flatMap((wanted) => all.filter(({ name }) => name.text === wanted)) ?? all
     }
     if (!hasModifier(statement, ts.SyntaxKind.ExportKeyword)) return []
-    return (ts.isVariableStatement(statement)
+    const declarations = (ts.isVariableStatement(statement)
       ? statement.declarationList.declarations
       : [statement]) as readonly ts.Node[] as Declaration[]
+    return declarations.flatMap((declaration) => {
+      const originals = originalsOf(declaration)
+      return ts.isVariableDeclaration(declaration) && originals.length > 0 ? originals : declaration
+    })
   })
+}
+
+/**
+ * Returns the declarations that this one extends or wraps under the same name, as the package's
+ * `Node` extends that of the engine. The reference shows the two as one.
+ */
+function originalsOf(declaration: Declaration): Declaration[] {
+  const { fileName, statements } = declaration.getSourceFile()
+  const { text } = declaration.name
+  const source = statements.filter(ts.isImportDeclaration).find(({ importClause }) => {
+    const bindings = importClause?.namedBindings as ts.NamedImports | undefined
+    return bindings?.elements?.some(({ propertyName }) => propertyName?.text === text)
+  })
+  if (source === undefined) return []
+
+  const path = join(dirname(fileName), (source.moduleSpecifier as ts.StringLiteral).text)
+  return exportsOf(path).filter(({ name }) => name.text === text)
+}
+
+type DeclarationWithMembers = Declaration & (ts.ClassDeclaration | ts.InterfaceDeclaration)
+
+/**
+ * Returns the members of `original`. The first member of `declaration` replaces the one of the
+ * same name, and its other members follow there.
+ */
+function mergeMembers(
+  original: DeclarationWithMembers,
+  declaration: DeclarationWithMembers,
+): ts.NamedDeclaration[] {
+  const own: ts.NamedDeclaration[] = [...declaration.members]
+  if (original === declaration) return own
+
+  const isFirstOwn = ({ name }: ts.NamedDeclaration): boolean =>
+    name?.getText() === own[0]?.name?.getText()
+  return [...original.members].flatMap((member) => (isFirstOwn(member) ? own : member))
+}
+
+/** Replaces the type parameters of `original` with the arguments that `declaration` gives them. */
+function fillTypeParameters(
+  text: string,
+  original: DeclarationWithMembers,
+  declaration: DeclarationWithMembers,
+): string {
+  const [parameter] = original.typeParameters ?? []
+  const argument = declaration.heritageClauses?.[0]?.types[0]?.typeArguments?.[0]
+  if (declaration.typeParameters !== undefined) return text
+  if (parameter === undefined || argument === undefined) return text
+  return text
+    .replace(`<${parameter.getText()}>`, '')
+    .replaceAll(parameter.name.text, argument.getText())
 }
 
 const hasModifier = (node: ts.Node, kind: ts.SyntaxKind): boolean =>
@@ -319,17 +373,16 @@ function formatDeclaration(
   if (testInterfaces.has(declaration.name.text)) {
     return [title, wrap(`${commentOf(declaration)} The type declarations document its members.`)]
   }
-  const members = [...declaration.members].filter(isVisibleSignature).filter(isPublic)
-  const head = declaration
-    .getSourceFile()
-    .text.slice(declaration.getStart(), declaration.members.pos - 1)
-  const signature = normalizeSignature(head)
+  const [original = declaration] = originalsOf(declaration) as DeclarationWithMembers[]
+  const members = mergeMembers(original, declaration).filter(isVisibleSignature).filter(isPublic)
+  const head = original.getSourceFile().text.slice(original.getStart(), original.members.pos - 1)
+  const signature = fillTypeParameters(normalizeSignature(head), original, declaration)
   return [
     title,
     signature === `interface ${declaration.name.text}` ? '' : wrap(inlineCode(signature)),
-    wrap(commentOf(declaration)),
+    wrap(commentOf(original)),
     ...(declaration.name.text === 'Node'
-      ? formatNodeMembers(members)
+      ? formatNodeMembers(members).map((text) => fillTypeParameters(text, original, declaration))
       : [formatMemberList(members)]),
   ]
 }

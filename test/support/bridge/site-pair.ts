@@ -1,5 +1,5 @@
 import type { AsteriskSettings } from '../../../src/pbx/bridge/settings.ts'
-import type { NodeOptions } from '../../../src/engine/options.ts'
+import type { NodeOptions } from '../../../src/pbx/node.ts'
 import type { VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
 import { startVirtualCluster } from '../virtual-cluster.ts'
 import { VirtualSite } from './virtual-site.ts'
