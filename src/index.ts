@@ -35,7 +35,8 @@ export type {
   SummaryOf,
   ValueOf,
 } from './engine/model/channel.ts'
-export type { Condition, ConditionKind, Severity } from './engine/model/condition.ts'
+export type { Condition, Severity } from './engine/model/condition.ts'
+export type { ConditionKind } from './app/user-io/conditions.ts'
 export { deviceStates, type DeviceState } from './pbx/states/device-state.ts'
 export type { EntityId } from './engine/model/entity-id.ts'
 export { LampfieldError, type ErrorCode } from './engine/model/error.ts'

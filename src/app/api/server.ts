@@ -26,6 +26,7 @@ import {
   type Tokens,
 } from './token.ts'
 import { isWindows } from '../user-io/platform.ts'
+import { addedConditionKinds } from '../user-io/conditions.ts'
 
 export interface ApiServerOptions extends DaemonContext {
   readonly log: Log
@@ -69,6 +70,7 @@ export class ApiServer {
     this.#history = new EventHistory(node, this.#clock)
     this.#streams = new EventStreams(node, this.#history, this.#clock)
     this.#refusedDialplans = new RefusedDialplans(this.#clock)
+    Object.assign(node.monitorPlugins.kinds, addedConditionKinds)
     node.monitorPlugins.rules.add(() => this.#collectSymptoms())
   }
 

@@ -1,8 +1,6 @@
 /** Validation, glob matching and shell quoting for keys and other names. */
-/**
- * The maximum length of a key, in bytes. Names that Asterisk generates have at most 79 bytes, but
- * names that arrive over SIP can be longer.
- */
+
+/** The maximum length of a key, in bytes. */
 export const maxNameBytes = 512
 
 /**

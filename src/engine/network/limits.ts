@@ -50,8 +50,8 @@ export const limits = {
    * How long a stopping node waits for a neighbour to receive its goodbye. The minimum allows for
    * two TCP retransmissions.
    *
-   * In a planned restart, the goodbye asks the neighbour to keep this node's device states. Losing
-   * it would turn off the lamps on phones. So the node waits longer, enough for a neighbour that is
+   * In a planned restart, the goodbye asks the neighbour to keep this node's states. Losing
+   * it would make them vanish meanwhile. So the node waits longer, enough for a neighbour that is
    * frozen for 2 s, but limits the longer wait to half of the announced restart time (`returnMs`).
    */
   flushTimeoutMs: (roundTripMs: number, returnMs: number): number =>

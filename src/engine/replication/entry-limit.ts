@@ -15,6 +15,7 @@ import { isDeadOrLeft } from '../membership/liveness/health.ts'
 import type { Member } from '../membership/member.ts'
 import type { Memberlist } from '../membership/memberlist.ts'
 import type { LastingValues } from './lasting/lasting-values.ts'
+import type { Wording } from '../model/wording.ts'
 
 /**
  * Once the cluster holds this fraction of the entry limit, servers that have used up their equal
@@ -34,6 +35,7 @@ export interface EntryLimitDependencies {
   readonly memberlist: Memberlist
   readonly states: ReadonlyMap<string, ClusterState>
   readonly lasting: Pick<LastingValues, 'registers' | 'valueOf'>
+  readonly wording: Pick<Wording, 'entriesMax'>
 }
 
 export class EntryLimit {
@@ -134,7 +136,7 @@ export class EntryLimit {
 
   #refuse(key: string): never {
     this.#firstRefusedKey ??= key
-    const message = `this server cannot add ${key}: the cluster has too many entries (entries_max)`
+    const message = `this server cannot add ${key}: the cluster has too many entries (${this.deps.wording.entriesMax})`
     throw new LampfieldError('limit-reached', message)
   }
 }

@@ -8,8 +8,8 @@
 const averageIntervalMs = 10
 
 /**
- * How many extra messages can be sent without delay after an idle period, because one phone call
- * changes several device states at once.
+ * How many extra messages can be sent without delay after an idle period, because one event, such as
+ * a phone call, often changes several keys at once.
  */
 const burstAllowance = 3
 

@@ -11,6 +11,7 @@ import { silentLog } from '../../../src/engine/log.ts'
 import { isWarning } from '../../../src/engine/model/condition.ts'
 import { VirtualSite } from '../../support/bridge/virtual-site.ts'
 import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
+import { pbxConditionKinds } from '../../../src/pbx/states/conditions.ts'
 
 type ThreeServers = [VirtualServer, VirtualServer, VirtualServer]
 
@@ -231,6 +232,7 @@ describe('a server and a standby pair, with their bridges', () => {
     const start = async (site: VirtualSite): Promise<void> => {
       await site.startNode(watch)
       const { node, bridge } = site
+      Object.assign(node.monitorPlugins.kinds, pbxConditionKinds)
       node.monitorPlugins.rules.add(() => findRemoteAsteriskProblems(node))
       await cluster.pass(500)
       node.introduce(() => bridge!.memberMetadata())

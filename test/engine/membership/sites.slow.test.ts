@@ -129,14 +129,14 @@ describe('joining across sites', () => {
 })
 
 describe('check', () => {
-  test('reports a server with a different heartbeat_ms', async () => {
+  test('reports a server with a different heartbeatMs', async () => {
     const cluster = new FaithfulCluster({ seed: 1 })
     const [first] = await cluster.add(1)
     await cluster.add(1, { heartbeatMs: 5000 })
     await cluster.pass(3000)
     expect(await cluster.letRun(first!.node.check())).toMatchObject({
       agreed: false,
-      alarms: [expect.stringMatching(/^heartbeat_ms is 5000 on server2.* and 1000 on this server/)],
+      alarms: [expect.stringMatching(/^heartbeatMs is 5000 on server2.* and 1000 on this server/)],
     })
   })
 })

@@ -9,7 +9,8 @@ import { allSettings } from '../../../src/app/daemon/configuration/configuration
 import { commonFlags } from '../../../src/app/cli/command.ts'
 import { consoleCommands } from '../../../src/app/cli/commands/console.ts'
 import { commands, nodeQueryCommands } from '../../../src/app/cli/program.ts'
-import { conditionKinds, severities } from '../../../src/engine/model/condition.ts'
+import { severities } from '../../../src/engine/model/condition.ts'
+import { conditionKinds } from '../../../src/app/user-io/conditions.ts'
 import { anchorOf, read } from '../../support/manual-pages.ts'
 
 const formatPage = (title: string, ...blocks: string[]): string =>
@@ -93,6 +94,9 @@ function formatConsoleCommands(): string[] {
   ]
 }
 
+const rankOfSeverity = ({ severity }: { severity: string }): number =>
+  Object.keys(severities).indexOf(severity)
+
 export function alarmsPage(): string {
   return formatPage(
     'Alarms',
@@ -100,14 +104,16 @@ export function alarmsPage(): string {
       \`lampfield_condition\`, the hook \`on_alarm\` and the log all present that list.`),
     formatTable(
       ['kind', 'severity', 'meaning', 'remedy'],
-      Object.entries(conditionKinds).map(([kind, { severity, meaning, remedy }]) => [
-        inlineCode(kind),
-        severity,
-        escapeMarkdown(meaning),
-        kind === 'asterisk'
-          ? 'See [Problems with Asterisk](#problems-with-asterisk).'
-          : escapeMarkdown(remedy),
-      ]),
+      Object.entries(conditionKinds)
+        .toSorted(([, a], [, b]) => rankOfSeverity(a) - rankOfSeverity(b))
+        .map(([kind, { severity, meaning, remedy }]) => [
+          inlineCode(kind),
+          severity,
+          escapeMarkdown(meaning),
+          kind === 'asterisk'
+            ? 'See [Problems with Asterisk](#problems-with-asterisk).'
+            : escapeMarkdown(remedy),
+        ]),
     ),
     '## Problems with Asterisk',
     wrap(

@@ -3,12 +3,8 @@ import type { BridgeStatus } from '../../../pbx/bridge/bridge.ts'
 import type { ApiClient } from '../../api/client/client.ts'
 import { ifNotFound } from '../../api/client/fallbacks.ts'
 import type { Check, NodeInfo } from '../../api/schemas.ts'
-import {
-  conditionKinds,
-  formatConditions,
-  severities,
-  type Condition,
-} from '../../../engine/model/condition.ts'
+import { formatConditions, severities, type Condition } from '../../../engine/model/condition.ts'
+import { conditionKinds } from '../../user-io/conditions.ts'
 import { parseWholeNumber } from '../../daemon/configuration/value-parsers.ts'
 import { formatProblemLine, severityOf } from '../../user-io/severity.ts'
 import { colourize, formatTable, type Output } from '../../user-io/terminal.ts'

@@ -3,17 +3,21 @@
  * not joined yet or lacks the values, a server is dead or missing, or all other servers have left
  * the cluster. `lampfield status` shows them alongside the alarms from `alarms.ts`.
  */
-import type { Symptom } from '../../model/condition.ts'
-import { shellQuote } from '../../model/name.ts'
+import type { Advice, Symptom } from '../../model/condition.ts'
+import type { Wording } from '../../model/wording.ts'
 import type { Description } from '../../membership/description.ts'
 import type { InspectedNode } from '../inspected.ts'
 import { statusReasonOf } from '../members.ts'
 
-export function* readinessSymptomsOf({ readiness }: InspectedNode): Generator<Symptom> {
+export function* readinessSymptomsOf({
+  readiness,
+  settings,
+}: InspectedNode): Generator<Symptom & Advice> {
   const { waitingFor, lack } = readiness
   if (waitingFor !== undefined) {
     const message = `This node has not finished its initial sync: it is waiting for ${waitingFor}.`
-    yield { kind: 'joining', severity: 'pending', message }
+    const { remedy } = settings.conditionKinds.joining
+    yield { kind: 'joining', severity: 'pending', message, remedy }
   }
   if (lack !== undefined) {
     const message = `This node lacks the values of the cluster, because ${lack.reason}.`
@@ -24,11 +28,12 @@ export function* readinessSymptomsOf({ readiness }: InspectedNode): Generator<Sy
 export function* absenceSymptomsOf({
   memberlist,
   knownServers,
+  settings: { wording },
 }: InspectedNode): Generator<Symptom> {
   const otherServers = memberlist.servers().filter((member) => member !== memberlist.self)
   for (const member of otherServers) {
     if (member.status === 'dead') {
-      yield deadServerSymptom(member.description, statusReasonOf(member))
+      yield deadServerSymptom(member.description, wording, statusReasonOf(member))
     }
   }
 
@@ -36,7 +41,9 @@ export function* absenceSymptomsOf({
   // rather than raising an alarm at once. After a site-wide power failure, that server may still be
   // booting.
   const missingServers = knownServers.missingServers()
-  for (const server of missingServers) yield { ...deadServerSymptom(server), severity: 'pending' }
+  for (const server of missingServers) {
+    yield { ...deadServerSymptom(server, wording), severity: 'pending' }
+  }
 
   if (missingServers.length > 0 || otherServers.some(({ status }) => status !== 'left')) return
   const departed = [
@@ -52,6 +59,7 @@ export function* absenceSymptomsOf({
 
 function deadServerSymptom(
   { entity, name }: Pick<Description, 'entity' | 'name'>,
+  wording: Wording,
   reason?: string,
 ): Symptom {
   const evidence = reason === undefined ? '' : `: ${reason}`
@@ -63,6 +71,6 @@ function deadServerSymptom(
     message: `${name} has crashed or is behind a network partition${evidence}.`,
     remedy:
       'Start its node, or repair the network. ' +
-      `If it was decommissioned, run "lampfield forget ${shellQuote(name)}".`,
+      `If it was decommissioned, ${wording.forget(name)}.`,
   }
 }

@@ -3,7 +3,8 @@
  * has a connection over which no states arrive. `ConnectivityDiagnosis` works out the causes, and
  * this file turns them into messages for the administrator.
  */
-import type { Condition, Symptom } from '../../model/condition.ts'
+import type { Advice, Symptom } from '../../model/condition.ts'
+import type { Wording } from '../../model/wording.ts'
 import type { IsolationCause } from '../../membership/connectivity/diagnosis.ts'
 import { formatMember } from '../../membership/member.ts'
 import { formatPeerAddress, portOf } from '../../network/address.ts'
@@ -12,23 +13,22 @@ import type { InspectedNode } from '../inspected.ts'
 
 export type AlarmSymptom = Symptom & Omit<Alarm, 'sentence'>
 
-type Advice = Pick<Condition, 'message' | 'remedy'>
-
 /**
  * Advice for a server with only a loopback address. The remedy mentions both the cable and the IP
  * address, because the two causes look the same: the operating system lists neither an unplugged
  * interface nor one without an address.
  */
-const offlineAdvice: Advice = {
+const offlineAdviceIn = (wording: Wording): Advice => ({
   message: 'Other servers cannot reach this one: it has only a loopback address.',
   remedy:
-    'Check the cable, the "listen" setting, and that a network interface is up and has an IP ' +
+    `Check the cable, ${wording.listen}, and that a network interface is up and has an IP ` +
     'address; a link-local one (fe80:…) is not enough.',
-}
+})
 
 export function* connectivityAlarms({
   memberlist,
   diagnosis,
+  settings: { wording },
 }: InspectedNode): Generator<AlarmSymptom> {
   const { entity } = memberlist.self.feed
 
@@ -42,15 +42,18 @@ export function* connectivityAlarms({
   const isolation = diagnosis.isolation()
   if (isolation.kind === 'unheard') {
     const message = 'No other server was discovered on this network.'
-    if (isolation.isOffline) yield { kind: 'unheard', subject: 'offline', entity, ...offlineAdvice }
-    else yield { kind: 'unheard', subject: 'network', entity, message }
+    if (isolation.isOffline) {
+      yield { kind: 'unheard', subject: 'offline', entity, ...offlineAdviceIn(wording) }
+    } else {
+      yield { kind: 'unheard', subject: 'network', entity, message }
+    }
   }
   if (isolation.kind === 'alone') {
     // Report each reason why this server is isolated only once. A server that has restarted is
     // known under several peer IDs, and each of them can produce the same reason.
     const causes = new Map(isolation.causes.map((cause) => [subjectOf(cause), cause]))
     for (const [subject, cause] of causes) {
-      const advice = adviceFor(cause)
+      const advice = adviceFor(cause, wording)
       const message = `This server is isolated. ${advice.message}`
       yield { kind: 'alone', subject, cause: cause.kind, entity, message, remedy: advice.remedy }
     }
@@ -62,10 +65,10 @@ function subjectOf(cause: IsolationCause): string {
   return 'host' in cause ? `${cause.kind} ${cause.host}`.trimEnd() : cause.kind
 }
 
-function adviceFor(cause: IsolationCause): Advice {
+function adviceFor(cause: IsolationCause, wording: Wording): Advice {
   switch (cause.kind) {
     case 'offline':
-      return offlineAdvice
+      return offlineAdviceIn(wording)
     case 'firewall':
       return {
         message: `${formatPeerAddress(cause.address)} was discovered but cannot be reached.`,
@@ -80,13 +83,12 @@ function adviceFor(cause: IsolationCause): Advice {
     case 'port-taken':
       return {
         message: 'Another program uses UDP port 5353 exclusively, so mDNS discovers no server.',
-        remedy: 'Stop that program, or list the other servers in the "peer" setting.',
+        remedy: `Stop that program, or list the other servers in ${wording.peers}.`,
       }
     case 'cluster-key':
       return {
         message: `${cause.host} has a different cluster key or none, or the peer address has the wrong port.`,
-        remedy:
-          'Give both servers the same key: run "lampfield invite" on one and "lampfield join" on the other. A peer address needs the port of the "listen" setting, not that of the web UI.',
+        remedy: wording.shareKeyOrCorrectPort,
       }
     case 'no-node':
       return {

@@ -3,6 +3,7 @@
  * their messages. A finding says either how that server's data differs from this node's, or why the
  * two could not be compared.
  */
+import type { Wording } from '../../model/wording.ts'
 
 export type Finding =
   /** The server is dead, or has not been seen since this node started. */
@@ -63,10 +64,10 @@ export const isClusterStateDifference = ({ kind }: Finding): boolean =>
   kind === 'shows' || kind === 'shows-other'
 
 /** Returns a finding's message, in which "it" is the server that was compared with this node. */
-export function describeFinding(finding: Finding): string {
+export function describeFinding(finding: Finding, wording: Wording): string {
   switch (finding.kind) {
     case 'gone':
-      return 'it has crashed or is behind a network partition. Start its node, or repair the network. If it was decommissioned, run "lampfield forget" with its name'
+      return `it has crashed or is behind a network partition. Start its node, or repair the network. If it was decommissioned, ${wording.forget()}`
     case 'left':
       return 'it has just left the cluster'
     case 'restarts':
@@ -80,7 +81,7 @@ export function describeFinding(finding: Finding): string {
     case 'inactive-there':
       return `it ignores the states of ${finding.server}`
     case 'over-limit':
-      return 'this node has more entries than it accepts. Raise entries_max to the same value on all servers'
+      return `this node has more entries than it accepts. Raise ${wording.entriesMax} to the same value on all servers`
     case 'inactive-here':
       return `it uses the states of ${finding.server}, and this node does not`
     case 'behind-there':
