@@ -1,0 +1,153 @@
+/** A simulated libp2p connection, and the pings and requests that travel on its streams. */
+import type { Clock } from '../engine/clock.ts'
+import { LampfieldError } from '../engine/model/error.ts'
+import { limits } from '../engine/network/limits.ts'
+import type { NetworkHandlers } from '../engine/network/network.ts'
+import type { GossipMessage } from './virtual-lan.ts'
+import type { TcpSocket } from './virtual-tcp.ts'
+
+const messageBytes = { openStream: 50, ping: 1 }
+
+/** @internal A peer to which a node has at least one connection. Dials that cross leave two. */
+export interface Peer {
+  readonly id: string
+  /** Oldest first. Requests and pings use the first. */
+  readonly connections: Connection[]
+  /**
+   * The connections that carry gossip to and from the peer. Gossipsub opens one stream per peer,
+   * and does not replace it while any connection to the peer is left.
+   */
+  gossipOut?: Connection
+  gossipIn?: Connection
+  /** Set before the connections close, if the peer has subscribed again. */
+  isReconnecting?: boolean
+}
+
+/** @internal The node at one end of a connection. */
+export interface ConnectionOwner {
+  readonly peer: string
+  readonly handlers: NetworkHandlers | undefined
+  readonly gossip: {
+    onMessage(from: Peer, message: GossipMessage): void
+    onGraft(from: Peer): void
+  }
+  disconnect(peer: string): void
+}
+
+type ResponseItem = Uint8Array | 'end' | Error
+
+/** @internal The response to a request, which arrives in parts. */
+export interface PendingResponse {
+  /** The items that have arrived, and have not been read yet. */
+  readonly inbox: ResponseItem[]
+  /** Resolves when the next item arrives. */
+  waitForItem(): Promise<void>
+  /** Stops watching for a timeout and for the end of the connection. */
+  close(): void
+}
+
+/** @internal One node's end of a connection. */
+export class Connection {
+  /** The other end. */
+  remote!: Connection
+  /** Set once the handshake has revealed the peer ID. */
+  peer: Peer | undefined
+  lastDataAt = Number.NEGATIVE_INFINITY
+  /** Called when the connection closes, to fail whatever waits for it. */
+  readonly closeListeners = new Set<() => void>()
+  /** Receives each message of the handshake. */
+  onHandshake!: (step: number, isSubscription: boolean) => void
+  /** Ends the dial, on the dialler's side. */
+  onAuthenticated: (() => void) | undefined
+  readonly openedAt: number
+  #hasPingStream = false
+
+  constructor(
+    readonly owner: ConnectionOwner,
+    private readonly clock: Clock,
+    readonly socket: TcpSocket,
+    readonly remoteAddress: string,
+    readonly direction: 'inbound' | 'outbound',
+  ) {
+    this.openedAt = clock.now()
+  }
+
+  /** Calls `onOpen` after the round trip that opening a stream takes. */
+  #openStream(onOpen: () => void): void {
+    this.socket.send(messageBytes.openStream, 'other', () =>
+      this.remote.socket.send(messageBytes.openStream, 'other', onOpen),
+    )
+  }
+
+  ping(onAck?: () => void): void {
+    if (!this.#hasPingStream) {
+      return this.#openStream(() => {
+        this.#hasPingStream = true
+        this.ping(onAck)
+      })
+    }
+
+    const { owner, clock, socket, remote } = this
+    const sentAt = clock.now()
+    socket.send(messageBytes.ping, 'other', () => {
+      remote.owner.handlers?.onGreeting?.(owner.peer, false)
+      remote.socket.send(messageBytes.ping, 'other', () => {
+        owner.handlers?.onGreeting?.(remote.owner.peer, true, clock.now() - sentAt)
+        onAck?.()
+      })
+    })
+  }
+
+  /** Sends a request. Its response ends in an error if it stalls, or if the connection closes. */
+  request(data: Uint8Array): PendingResponse {
+    const { clock, socket, remote } = this
+    const peer = this.peer!
+
+    const inbox: ResponseItem[] = []
+    let wake: (() => void) | undefined
+    let lastItemAt = clock.now()
+    const push = (item: ResponseItem): void => {
+      inbox.push(item)
+      lastItemAt = clock.now()
+      wake?.()
+    }
+    const onClose = (): void =>
+      push(new LampfieldError('peer-unreachable', 'the connection closed'))
+    const failIfIdle = (): void => {
+      const remainingMs = lastItemAt + limits.stepTimeoutMs - clock.now()
+      if (remainingMs > 1) {
+        cancelTimeout = clock.after(remainingMs, failIfIdle)
+        return
+      }
+      push(new LampfieldError('peer-unreachable', 'no answer'))
+      // A second connection would hide the stall from the failure detector.
+      if (peer.connections.length > 1) this.owner.disconnect(peer.id)
+    }
+    let cancelTimeout = clock.after(limits.stepTimeoutMs, failIfIdle)
+
+    this.closeListeners.add(onClose)
+    this.#openStream(() => socket.send(data.length, 'other', () => remote.#respond(data, push)))
+
+    return {
+      inbox,
+      waitForItem: () => new Promise((resolve) => (wake = resolve)),
+      close: () => {
+        cancelTimeout()
+        this.closeListeners.delete(onClose)
+      },
+    }
+  }
+
+  #respond(data: Uint8Array, push: (item: ResponseItem) => void): void {
+    const { owner, socket, peer } = this
+    let last: ResponseItem = 'end'
+    try {
+      for (const part of owner.handlers!.onRequest(peer!.id, data)) {
+        socket.send(part.length, 'other', () => push(part))
+      }
+    } catch (cause) {
+      last = new LampfieldError('peer-unreachable', 'its response was cut off', { cause })
+    }
+    socket.send(0, 'other', () => push(last))
+  }
+}
