@@ -52,6 +52,9 @@ function isRunning(pid: string | undefined): boolean {
   }
 }
 
+/** A test that calls `isRunning`, which needs `/proc`. */
+const linuxTest = test.runIf(process.platform === 'linux')
+
 describe('on_change', () => {
   test('runs only for changed states after a planned restart, and for all states after any other start', async (t) => {
     await using other = createNode({ mdns: false, listen: ['127.0.0.1:0'] })
@@ -97,21 +100,24 @@ describe('on_change', () => {
     await expect.poll(server.readLines).toContain('PJSIP/changes >BUSY initial')
   })
 
-  test('can leave a background job, which blocks neither the next hook nor a stop', async (t) => {
-    const script = 'sleep 600 &\necho $! >> "$LAMPFIELD_DATA_DIR/jobs"'
-    const server = createServerWithHook(t, 'on_change', script, 'time_limit_s = 600')
-    const node = await server.start()
-    t.onTestFinished(() => server.readLines('jobs').forEach((pid) => process.kill(Number(pid))))
+  linuxTest(
+    'can leave a background job, which blocks neither the next hook nor a stop',
+    async (t) => {
+      const script = 'sleep 600 &\necho $! >> "$LAMPFIELD_DATA_DIR/jobs"'
+      const server = createServerWithHook(t, 'on_change', script, 'time_limit_s = 600')
+      const node = await server.start()
+      t.onTestFinished(() => server.readLines('jobs').forEach((pid) => process.kill(Number(pid))))
 
-    await server.runCli('set Custom:a INUSE')
-    await server.runCli('set Custom:b INUSE')
-    await expect.poll(() => server.readLines('jobs')).toHaveLength(2)
+      await server.runCli('set Custom:a INUSE')
+      await server.runCli('set Custom:b INUSE')
+      await expect.poll(() => server.readLines('jobs')).toHaveLength(2)
 
-    expect(await node.stop()).toBe(0)
-    expect(server.readLines('jobs').map(isRunning)).toEqual([true, true])
-  })
+      expect(await node.stop()).toBe(0)
+      expect(server.readLines('jobs').map(isRunning)).toEqual([true, true])
+    },
+  )
 
-  test('is killed with its children at the time limit', async (t) => {
+  linuxTest('is killed with its children at the time limit', async (t) => {
     const script = 'sleep 100 &\necho $! >> "$LAMPFIELD_DATA_DIR/jobs"\nwait'
     const server = createServerWithHook(t, 'on_change', script, 'time_limit_s = 1')
     const node = await server.start()

@@ -3,7 +3,8 @@ import { createNode } from 'lampfield'
 import { describe, expect, test } from 'vitest'
 import { sleep } from '../../support/wait.ts'
 
-describe('a peer that is configured with two addresses', () => {
+// Only Linux has more than one loopback address by default.
+describe.runIf(process.platform === 'linux')('a peer that is configured with two addresses', () => {
   test('is joined once its wrong cluster name is corrected', async () => {
     await using misnamed = createNode({
       mdns: false,

@@ -251,7 +251,8 @@ describe('a sync', () => {
   })
 })
 
-describe('a host with many addresses', () => {
+// Only Linux has more than one loopback address by default.
+describe.runIf(process.platform === 'linux')('a host with many addresses', () => {
   const manyAddresses = Array.from(
     { length: 500 },
     (_, index) => `/ip4/127.1.${Math.floor(index / 250)}.${1 + (index % 250)}/tcp/0`,

@@ -11,7 +11,9 @@ import { readLocalSockets } from '../../../src/pbx/bridge/sip/local-sockets.ts'
 import { startServers } from '../../support/bridge/bridged-server.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 
-describe('the real SIP socket', () => {
+const isLinux = process.platform === 'linux'
+
+describe.runIf(isLinux)('the real SIP socket', () => {
   test("accepts another port of Asterisk's user, but no other host", async (t) => {
     const [server] = await startServers(t, 1)
     for (const host of ['127.0.0.9', '127.0.0.1']) {
@@ -42,7 +44,7 @@ describe('the real SIP socket', () => {
   )
 })
 
-describe('the owner of a local socket', () => {
+describe.runIf(isLinux)('the owner of a local socket', () => {
   test.for([
     ['udp4', '127.0.0.9', '127.0.0.9', '127.0.0.1'],
     ['udp4', '0.0.0.0', '127.0.0.9', '::1'],
