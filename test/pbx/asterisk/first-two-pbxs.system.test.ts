@@ -80,8 +80,8 @@ test.runIf(hasPrerequisites('root', 'ip', 'nft', 'mmdebstrap'))(
     const [pbx1, pbx2] = toTuple(2, await startPbxServers(t, templates, hosts))
     const status = example('first-two-pbxs.md', 'lampfield status')
 
-    // Step 1. packaging/debian.system.test.ts runs this command, and compares its output. Here it is enough
-    // to start the node with the package's configuration.
+    // Step 1. packaging/debian.system.test.ts runs this command, and compares its output. Here
+    // it is enough to start the node with the package's configuration.
     expect(example('first-two-pbxs.md', 'apt install')).toBe(example('install.md', 'apt install'))
     const install =
       'rm ~/.lampfield.key; cp /srv/src/packaging/lampfield.conf /etc/lampfield; systemctl start lampfield'
