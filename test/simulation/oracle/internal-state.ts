@@ -1,7 +1,7 @@
 /** Checks invariant 22: every "Invariant:" documented on a field of the engine's classes holds. */
 import { AssertionError } from 'node:assert'
 import type { VirtualCluster } from 'lampfield/testing'
-import type { Components } from '../../../src/engine/runtime/components.ts'
+import type { CheckedComponents } from '../../../src/engine/runtime/components.ts'
 
 /**
  * Throws if any node violates an internal invariant. Nodes of earlier releases are skipped, and so
@@ -23,7 +23,7 @@ export function checkInternalState({ servers, clock }: VirtualCluster): void {
 }
 
 function* invariantChecks(
-  components: Components,
+  components: CheckedComponents,
 ): Generator<[subject: string, violations: Iterable<string>]> {
   const { memberlist, replica, lasting, acks } = components
   yield ['the member list', memberlist.invariantViolations()]
