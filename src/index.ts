@@ -6,7 +6,7 @@
  */
 
 export { createNode, defineChannel, Node, type NodeOptions, type WatchOptions } from './pbx/node.ts'
-export type { NodeStatus } from './engine/node.ts'
+export type { NodeStatus } from './engine/runtime/lifecycle.ts'
 export type {
   LeaderOptions,
   RoundTripOptions,
