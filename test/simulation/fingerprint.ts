@@ -3,6 +3,7 @@
  * a simulated history, with timestamps. A pure refactoring of the engine leaves the hash unchanged.
  */
 import { createHash } from 'node:crypto'
+import type { Condition } from '../../src/engine/model/condition.ts'
 import type { Node } from '../../src/engine/node.ts'
 import { VirtualServer } from '../../src/testing/virtual-cluster.ts'
 import { VirtualNetwork } from '../../src/testing/virtual-network.ts'
@@ -27,6 +28,10 @@ const hashedEventFields = {
   member: ['entity', 'name', 'from', 'to'],
   alarm: ['kind', 'entity', 'phase'],
 } as const
+
+/** The store saves the active alarms together with their messages. */
+const withoutMessages = (alarms: unknown): unknown =>
+  (alarms as Condition[] | undefined)?.map((alarm) => ({ ...alarm, message: '', remedy: '' }))
 
 export class Fingerprint {
   #hash = createHash('sha1')
@@ -104,7 +109,7 @@ export class Fingerprint {
     const { start } = VirtualServer.prototype
     VirtualServer.prototype.start = function (options, onCreate) {
       this.disk.set = (name, value) => {
-        add(this.network, 'write', [name, value])
+        add(this.network, 'write', [name, name === 'alarms' ? withoutMessages(value) : value])
         return Map.prototype.set.call(this.disk, name, value)
       }
       return start.call(this, options, (node) => {
