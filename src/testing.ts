@@ -10,6 +10,3 @@ export { seededRandom, VirtualClock } from './testing/virtual-clock.ts'
 export type { VirtualLan } from './testing/virtual-lan.ts'
 export type { LineOptions, VirtualLine } from './testing/virtual-line.ts'
 export { assertReducerLaws } from './testing/reducer-laws.ts'
-// Completes the type of `Condition.kind` for a test that imports only this module.
-// oxlint-disable-next-line unicorn/require-module-specifiers
-export type {} from './app/user-io/conditions.ts'
