@@ -3,7 +3,7 @@ import { describe, expect, test, type TestContext } from 'vitest'
 import { fullTest } from '../../support/full-level.ts'
 import type { ProcessContext } from '../../support/server-process.ts'
 import { Lan } from '../../support/lan.ts'
-import { expectWithin, hasJoined, startCluster, type NodeProcess } from '../../support/servers.ts'
+import { expectWithin, hasJoined, NodeProcess, startCluster } from '../../support/servers.ts'
 
 const lampsOf = (servers: readonly NodeProcess[]): string[] =>
   servers.map((_, index) => `PJSIP/${index + 1}`)
@@ -138,6 +138,17 @@ describe('real nodes under faults', () => {
     frozen.signal('SIGSTOP')
     await leaving.run(({ node }) => node.stop())
     expect(await leaving.run(({ node }) => node.status)).toBe('stopped')
+  })
+
+  test('become ready before their dial of a frozen peer has timed out', async (t) => {
+    const frozen = await NodeProcess.start(t)
+    const peers = await frozen.run(({ node }) => node.addresses())
+    frozen.signal('SIGSTOP')
+
+    const server = await NodeProcess.start(t, { peers })
+    await NodeProcess.start(t, { peers: await server.run(({ node }) => node.addresses()) })
+    await server.until(({ node }) => node.isReady())
+    expect(await server.run(({ node }) => node.stats()['dials_failed'])).toBe(0)
   })
 
   test('reach other branches through the head office', async (t) => {
