@@ -146,7 +146,8 @@ describe('real nodes under faults', () => {
     frozen.signal('SIGSTOP')
 
     const server = await NodeProcess.start(t, { peers })
-    await NodeProcess.start(t, { peers: await server.run(({ node }) => node.addresses()) })
+    const addresses = await server.run(({ node }) => node.addresses())
+    await NodeProcess.start(t, { peers: [...peers, ...addresses] })
     await server.until(({ node }) => node.isReady())
     expect(await server.run(({ node }) => node.stats()['dials_failed'])).toBe(0)
   })
