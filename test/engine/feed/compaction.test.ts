@@ -36,7 +36,7 @@ describe('a feed', () => {
     }
 
     // The rewrites have 8 MB in all.
-    expect(mostBytes).toBeLessThan(2_500_000)
+    expect(mostBytes).toBeLessThan(1_200_000)
     expect(feed.entryCount).toBe(5001)
     expect(feed.get('board', 'user0')?.value).toBe('online')
   })
