@@ -24,7 +24,7 @@ const captureAll = (text: string, pattern: RegExp): string[] =>
   [...text.matchAll(pattern)].map(([, name]) => name!)
 
 /** Matches the names that belonged to clusters without a key, which 2.0 has removed. */
-const keylessName = /\b(admit|keyed|lampfield_open_cluster)$/
+const keylessName = /\b(admit|lampfield_open_cluster)$/
 
 /**
  * Asserts that the first list contains every name in the other lists. `minCount` guards against

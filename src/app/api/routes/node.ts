@@ -16,12 +16,13 @@ export function nodeHandlers({
 
   return {
     getNode() {
-      const { entity, peer, name, cluster, status } = node
+      const { entity, peer, name, cluster, keyed, status } = node
       return {
         entity,
         peer,
         name,
         cluster,
+        keyed,
         status,
         addresses: node.addresses(),
         dataDirectory,
