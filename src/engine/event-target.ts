@@ -42,8 +42,8 @@ interface Registrations {
 }
 
 /**
- * An event emitter with typed versions of the `EventTarget` listener methods. Node.js's own
- * `EventTarget` is avoided: it searches all listeners whenever one is added or removed.
+ * An event emitter with typed versions of the `EventTarget` listener methods. It does not extend
+ * the `EventTarget` of Node.js, which searches all listeners whenever one is added or removed.
  */
 export class TypedEventTarget<Events extends object> {
   readonly #registrations = new Map<keyof Events, Registrations>()

@@ -40,9 +40,9 @@ export interface StartOptions extends WaitOptions {
   readonly prepare?: (() => Promise<void>) | undefined
   /**
    * Whether `start` waits until the node has joined. With `false`, it resolves as soon as the node
-   * listens, and the states of other nodes arrive later. Default: `true`, except in a
-   * `VirtualCluster` and for a node that can have no peers, because it has `mdns: false`, only port
-   * 0 in `listen`, and no configured or remembered peer.
+   * listens, and the states of other nodes arrive later. Default: `true`, but `false` in a
+   * `VirtualCluster` and for a node that cannot have peers. Such a node has `mdns: false`, only
+   * port 0 in `listen`, and no configured or remembered peer.
    */
   readonly waitForJoin?: boolean | undefined
 }
@@ -52,7 +52,7 @@ export interface StopOptions {
   /**
    * Announces a planned restart. The other nodes keep this node's entries for this many
    * milliseconds, up to one minute, while they wait for its return. They recognise the returning
-   * node only if it has the option `dataDirectory` or `entityId`. Default: `0`.
+   * node only if it was created with `dataDirectory` or `entityId`. Default: `0`.
    */
   readonly returnMs?: number | undefined
   /**

@@ -13,7 +13,7 @@ import { daemonWording } from './wording.ts'
 
 const daemonConditionKinds = {
   'reload-failed': alarm(
-    'The last reload was refused. The node runs with its earlier settings, and its next start may fail.',
+    'The configuration could not be reloaded. The node still runs with its previous settings, and its next start may fail.',
     'Correct the configuration, and run "systemctl reload lampfield".',
   ),
   http: alarm(
@@ -25,19 +25,19 @@ const daemonConditionKinds = {
     'Follow "Give the dialplan the token" in asterisk.md of the manual. The next such request that succeeds ends the alarm.',
   ),
   'restart-pending': note(
-    'A reload has found changed settings that take effect only at a restart, or another release was installed while the node ran. The latter is only detected by commands run on this server.',
+    'A changed setting needs a restart to take effect, or another release was installed while the node was running. Only commands that run on this server detect a new release.',
     'Run "systemctl restart lampfield".',
   ),
   setup: {
     severity: 'maintenance',
     meaning:
-      'The configuration of Asterisk has changed, or is from an earlier release. It is an alarm if the bridge is off. This is only detected by commands run as root on this server.',
+      'The Asterisk configuration has changed since the setup, or was written by an earlier release of Lampfield. If the bridge is off, the severity is alarm. Only commands that run as root on this server detect this condition.',
     remedy: 'Run "lampfield asterisk setup".',
   },
   corosync: {
     severity: 'maintenance',
     meaning:
-      'Asterisk still shares states through res_corosync, which turns lamps off when corosync stops. This is only detected by commands run as root on this server.',
+      'Asterisk still shares states through res_corosync, which turns lamps off when corosync stops. Only commands that run as root on this server detect this condition.',
     remedy:
       'Disable the module, and restart Asterisk: see "Move each server" in the migration guide.',
   },

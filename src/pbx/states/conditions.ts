@@ -4,13 +4,13 @@ import { alarm } from '../../engine/model/condition.ts'
 export const pbxConditionKinds = {
   asterisk: {
     ...alarm(
-      'The Asterisk of this server is stopped, refuses the node, or does not follow the cluster.',
+      'Asterisk on this server is stopped, refuses requests from the node, or is out of sync with the cluster.',
       'Run "lampfield asterisk status".',
     ),
     logPrefix: 'asterisk: ',
   },
   'remote-asterisk': alarm(
-    'The Asterisk of another server does not share its states, or is stopped and no partner has taken over. While that server boots, this is a note.',
+    'Asterisk on another server does not share its states, or it is stopped and no standby partner has taken over. While that server is booting, the severity is only a note.',
     'Start it, or run "lampfield asterisk status" there.',
   ),
 }

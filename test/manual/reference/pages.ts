@@ -100,7 +100,7 @@ const rankOfSeverity = ({ severity }: { severity: string }): number =>
 export function alarmsPage(): string {
   return formatPage(
     'Alarms',
-    wrap(`A node keeps one list of its conditions. \`lampfield status\`, \`lampfield check\`, the web UI, the metric
+    wrap(`A node keeps one list of its health conditions. \`lampfield status\`, \`lampfield check\`, the web UI, the metric
       \`lampfield_condition\`, the hook \`on_alarm\` and the log all present that list.`),
     formatTable(
       ['kind', 'severity', 'meaning', 'remedy'],
@@ -117,7 +117,8 @@ export function alarmsPage(): string {
     ),
     '## Problems with Asterisk',
     wrap(
-      `The alarm \`asterisk\` is one of these. \`lampfield status\` prints its message and remedy, and \`--json\` also its subject.`,
+      `The alarm \`asterisk\` reports one of the following problems. \`lampfield status\` prints the message and the remedy.
+      With \`--json\`, it also prints the subject.`,
     ),
     formatTable(
       ['subject', 'meaning', 'remedy'],
@@ -137,9 +138,10 @@ export function alarmsPage(): string {
         failsCheck ? '1' : '0',
       ]),
     ),
-    wrap(`\`lampfield_alarms\` counts only alarms. \`on_alarm\` runs for alarms, and for \`unheard\`. Three conditions are pending after a
-      start: \`joining\`, an Asterisk that has not responded yet, and a known server that has not been heard yet. One that was an alarm before the
-      restart is an alarm again once the node has joined.`),
+    wrap(`The metric \`lampfield_alarms\` counts only conditions with the severity alarm. The hook \`on_alarm\` runs for those,
+      and also for \`unheard\`. Three conditions are pending after a
+      start: \`joining\`, an Asterisk that has not responded yet, and a known server that has not been heard from yet.
+      If such a condition was already an alarm before the restart, it becomes an alarm again as soon as the node has joined.`),
   )
 }
 
