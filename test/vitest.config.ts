@@ -18,7 +18,7 @@ const fullLevelOnly = isFullLevel
   ? []
   : [
       'test/engine/membership/large-clusters.slow.test.ts',
-      'test/engine/network/bench.system.test.ts',
+      'bench/tests/bench.system.test.ts',
       'test/pbx/asterisk/{dialplan,freepbx,migration,repetitions,returning-servers,sites}.system.test.ts',
       'test/packaging/{build,containers,mirror,upgrade}.system.test.ts',
       'test/compat/public-interface.system.test.ts',

@@ -189,7 +189,7 @@ function flipBitOf(value: string, store: string): void {
 }
 
 describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'tini', 'curl'))('invariant 18', () => {
-  // The other forms install the Debian package, which the gate leaves to `debian.test.ts`.
+  // The other forms install the Debian package, which the gate leaves to `debian.system.test.ts`.
   test.for(
     Object.entries(installers).filter(([form]) => isFullLevel || form === 'the npm tarball'),
   )(

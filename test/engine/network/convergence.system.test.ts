@@ -1,6 +1,6 @@
 /**
  * Checks that real libp2p nodes converge under the topologies and faults that the tests in
- * `cluster/membership` cover in virtual time.
+ * `test/engine/membership` cover in virtual time.
  */
 import { createNode, type Node, type NodeOptions } from 'lampfield'
 import { describe, expect, test, type TestContext } from 'vitest'

@@ -1,9 +1,9 @@
-/** Runs benchmark suites that need namespaces. `bench/tests` runs the others. */
+/** Runs benchmark suites that need namespaces. `bench.slow.test.ts` runs the others. */
 import { spawnSync } from 'node:child_process'
 import { describe, expect, test } from 'vitest'
-import { atFullLevel } from '../../support/level.ts'
-import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
-import { root } from '../../support/manual-pages.ts'
+import { atFullLevel } from '../../test/support/level.ts'
+import { hasPrerequisites, makeTempDirectory } from '../../test/support/machine.ts'
+import { root } from '../../test/support/manual-pages.ts'
 
 const directory = makeTempDirectory()
 
