@@ -45,8 +45,9 @@ export function findFreepbxTrunks(pbx: Pbx): FreepbxTrunk[] {
 }
 
 /**
- * Returns the endpoints to which Asterisk registers, and those that it recognises by their address.
- * A phone can be recognised by its address too, but it is named by a number or registers here.
+ * Returns the endpoints to which Asterisk registers, and those that it recognises or calls at a fixed
+ * address. A phone can have such an address too, and must not be returned, because its lamp would
+ * then miss its calls on other servers.
  */
 function findPjsipTrunks(pbx: Pbx): string[] {
   const conf = pbx.readConf('pjsip.conf')
@@ -55,24 +56,35 @@ function findPjsipTrunks(pbx: Pbx): string[] {
     .map((section) => findVariable(section, 'endpoint')?.value ?? section.name)
     .filter((name) => endpoints.has(name))
 
-  const dynamicAors = new Set(
-    sectionsOfType(conf, 'aor')
-      .filter((aor) => Number(findVariable(aor, 'max_contacts')?.value) > 0)
-      .filter((aor) => findVariable(aor, 'contact') === undefined)
-      .map(({ name }) => name),
-  )
-  const registersHere = (name: string): boolean => {
+  const aors = new Map(sectionsOfType(conf, 'aor').map((each) => [each.name, each]))
+  const aorsOf = (name: string): Section[] => {
     const endpoint = endpoints.get(name)
-    const aors = endpoint && findVariable(endpoint, 'aors')?.value.split(',')
-    return aors?.some((aor) => dynamicAors.has(aor.trim())) ?? false
+    const names = endpoint && findVariable(endpoint, 'aors')?.value.split(',')
+    return names?.flatMap((aor) => aors.get(aor.trim()) ?? []) ?? []
   }
   const identified = pbx.running.identifySections
     .filter(({ matches }) => matches.length > 0)
     .map(({ endpoint }) => endpoint)
-    .filter((name) => !isExtensionNumber(name) && !registersHere(name))
+  const dialled = [...endpoints]
+    .filter(([name]) => aorsOf(name).some(hasServerContact))
+    .filter(([name, endpoint]) => ![endpoint, ...aorsOf(name)].some(hasPhoneOption))
+    .map(([name]) => name)
+  const fixed = [...identified, ...dialled].filter(
+    (name) => !isExtensionNumber(name) && !aorsOf(name).some(isDynamic),
+  )
 
-  return [...registrars, ...identified]
+  return [...registrars, ...fixed]
 }
+
+const isDynamic = (aor: Section): boolean =>
+  Number(findVariable(aor, 'max_contacts')?.value) > 0 && findVariable(aor, 'contact') === undefined
+
+/** The contact of a phone names its user, as in `sip:desk@10.0.0.9`. */
+const hasServerContact = (aor: Section): boolean =>
+  /^[^@]+$/.test(findVariable(aor, 'contact')?.value ?? '')
+
+const hasPhoneOption = (section: Section): boolean =>
+  ['auth', 'callerid', 'mailboxes'].some((name) => Boolean(findVariable(section, name)?.value))
 
 /** Returns the peers of chan_sip or IAX2 that have a fixed address. */
 function findFixedPeers(pbx: Pbx, module: string, file: string): string[] {
