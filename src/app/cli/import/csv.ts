@@ -148,12 +148,9 @@ export function readCsv(
 
   const usedColumns = fields.flatMap((field, index) => (field === undefined ? [] : [index]))
   let header: readonly string[] = []
-  const isHeader = (cells: readonly string[]): boolean =>
-    usedColumns.every((index) => cells[index] === header[index])
   const syntaxProblem = readRecords(lines, firstLine, delimiter, ({ line, cells }) => {
     if (line === firstLine) header = cells
-    // The header comes again in a file that was joined from several exports.
-    if (isHeader(cells)) return
+    if (repeatsHeader(cells, header, usedColumns)) return
 
     const message = cellsErrorMessage(cells, fields.length, usedColumns)
     if (message !== undefined) return onRow({ line, message })
@@ -166,6 +163,13 @@ export function readCsv(
   })
   if (syntaxProblem !== undefined) onRow(syntaxProblem)
 }
+
+/** Whether a row is the header, which comes again in a file that was joined from several exports. */
+export const repeatsHeader = (
+  cells: readonly string[],
+  header: readonly string[],
+  usedColumns: readonly number[],
+): boolean => usedColumns.every((index) => cells[index] === header[index])
 
 export interface CsvRecord {
   /** Line number at which this record starts. */

@@ -22,18 +22,30 @@ export const isUnusualLoss = (oldCount: number, newCount: number): boolean =>
   oldCount - newCount > Math.max(ordinaryLossCount, ordinaryLossRatio * oldCount)
 
 /**
- * Returns the values among `missing` that may belong to an unreadable contact, because they have its
- * name, or their number occurs in its text.
+ * Returns the `existing` values that are not `imported` and may belong to an unreadable contact,
+ * because they have its name, or their number occurs in its text.
  */
 export function findUnreadableValues(
-  missing: readonly DatabaseValue[],
+  existing: readonly DatabaseValue[],
+  imported: readonly DatabaseValue[],
   contacts: readonly UnreadableContact[],
 ): DatabaseValue[] {
-  const names = new Set(contacts.map(({ name }) => name).filter(Boolean))
+  const lossByName = new Map<string, number>()
+  for (const { value } of existing) lossByName.set(value, (lossByName.get(value) ?? 0) + 1)
+  for (const { value } of imported) lossByName.set(value, (lossByName.get(value) ?? 0) - 1)
+
+  // A remark stands for a number only if the contact has fewer than before. Otherwise a permanent
+  // "no mobile" would keep every number that the contact ever had in another column.
+  const hidesNumber = ({ name, isRemark }: UnreadableContact): boolean =>
+    name !== '' && (!isRemark || (lossByName.get(name) ?? 0) > 0)
+  const names = new Set(contacts.filter(hidesNumber).map(({ name }) => name))
   const numbers = new Set(contacts.flatMap(({ text }) => listPossibleNumbers(text)))
   const digitsOf = (key: string): string => key.slice(key.lastIndexOf('/')).replaceAll(/\D/g, '')
 
-  return missing.filter(({ key, value }) => names.has(value) || numbers.has(digitsOf(key)))
+  const importedKeys = new Set(imported.map(({ key }) => key))
+  return existing
+    .filter(({ key }) => !importedKeys.has(key))
+    .filter(({ key, value }) => names.has(value) || numbers.has(digitsOf(key)))
 }
 
 /** Joins each series of adjacent groups of digits: `555-0101?` yields 555, 5550101 and 0101. */

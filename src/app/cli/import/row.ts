@@ -29,6 +29,8 @@ export interface UnreadableContact {
   /** The text that holds the contact's numbers. */
   readonly text: string
   readonly name: string
+  /** Set if the cell has words instead of a number, so that it may never have held one. */
+  readonly isRemark?: boolean
 }
 
 export interface RowProblem extends RowLocation {
