@@ -25,7 +25,10 @@ async function shell(script: string, ...args: string[]): Promise<string> {
 async function commitCopy(checkout: string): Promise<void> {
   const script = `mkdir "$2"; cd "$1"
     git ls-files -z --cached --others --exclude-standard | tar -c --null --ignore-failed-read -T - | tar -x -C "$2"
-    cd "$2"; git init -q; git add .
+    cd "$2"
+    # Between releases, the change log has no section for this version yet.
+    grep -qxF "## ${version}" src/CHANGELOG.md || echo "## ${version}" >>src/CHANGELOG.md
+    git init -q; git add .
     git -c user.name=test -c user.email=test@example.org commit -qm Test --no-gpg-sign`
   await shell(script, root, checkout)
 }

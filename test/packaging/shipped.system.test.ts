@@ -59,7 +59,7 @@ function inSystem(system: string, mode: 'rw' | 'ro', program: readonly string[])
     mount --bind ${system}${volume} ${system}${volume}
     mount -t proc proc ${system}/proc
     mount -o remount,bind,${mode} ${system}
-    exec chroot --userspec lampfield:lampfield ${system} "$@"`
+    exec env HOME=${volume} chroot --userspec lampfield:lampfield ${system} "$@"`
   return { command: ['unshare', '--mount', 'sh', '-ec', script, 'sh', ...program], system, volume }
 }
 
