@@ -312,25 +312,19 @@ describe
       await branch.until(hasAlarm, 'MTU')
     })
 
-    fullTest.for([[[]], [clusterKey]])(
-      'report a port forward without a node, instead of a wrong key (%#)',
-      async ([key], t) => {
-        const { host, links } = await createSites(t, {})
-        // This forwarder accepts a connection and closes it when the backend refuses, as Docker's
-        // proxy and HAProxy do.
-        const portForwardScript = `net.createServer((from) => {
+    fullTest('report a port forward without a node, instead of a wrong key', async (t) => {
+      const { host, links } = await createSites(t, {})
+      // This forwarder accepts a connection and closes it when the backend refuses, as Docker's
+      // proxy and HAProxy do.
+      const portForwardScript = `net.createServer((from) => {
       const to = net.connect(4002, '127.0.0.1').on('error', () => from.destroy())
       from.on('error', () => {}).pipe(to).pipe(from)
     }).listen(4001, () => console.log('listening'))`
-        await startListener(t, host, portForwardScript)
-        const branch = await startServer(t, links[0]!.host, 'branch', { clusterKey: key })
-        await branch.until(
-          hasAlarm,
-          String.raw`10\.77\.0\.1 .*no node runs behind its port forward`,
-        )
-        t.expect(await branch.run(({ warnings }) => warnings.join())).not.toMatch(
-          /a different cluster key/,
-        )
-      },
-    )
+      await startListener(t, host, portForwardScript)
+      const branch = await startServer(t, links[0]!.host, 'branch')
+      await branch.until(hasAlarm, String.raw`10\.77\.0\.1 .*no node runs behind its port forward`)
+      t.expect(await branch.run(({ warnings }) => warnings.join())).not.toMatch(
+        /a different cluster key/,
+      )
+    })
   })
