@@ -8,7 +8,7 @@ import {
   note,
   type ConditionDefinition,
 } from '../../engine/model/condition.ts'
-import { pbxConditionKinds } from '../../pbx/states/conditions.ts'
+import { pbxConditionKinds, type PbxConditionKinds } from '../../pbx/states/conditions.ts'
 import { daemonWording } from './wording.ts'
 
 const daemonConditionKinds = {
@@ -45,8 +45,10 @@ const daemonConditionKinds = {
 
 type DaemonConditionKinds = typeof daemonConditionKinds
 
+// Naming `PbxConditionKinds` keeps its import in the built declarations. Without it, an application
+// would not load the file that adds those kinds.
 declare module '../../engine/model/condition.ts' {
-  interface AddedConditionKinds extends DaemonConditionKinds {}
+  interface AddedConditionKinds extends PbxConditionKinds, DaemonConditionKinds {}
 }
 
 /** The kinds that a node must be told about, because the engine does not define them. */

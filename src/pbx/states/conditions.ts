@@ -15,7 +15,7 @@ export const pbxConditionKinds = {
   ),
 }
 
-type PbxConditionKinds = typeof pbxConditionKinds
+export type PbxConditionKinds = typeof pbxConditionKinds
 
 declare module '../../engine/model/condition.ts' {
   interface AddedConditionKinds extends PbxConditionKinds {}
