@@ -4,6 +4,7 @@
  */
 import * as lampfield from 'lampfield'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { read } from '../support/manual-pages.ts'
 import { FaithfulCluster } from '../support/virtual-cluster.ts'
 
 /** The library's exports without their types, as a plain JavaScript application sees them. */
@@ -84,6 +85,28 @@ describe('the arguments of the library', () => {
     const node = await startNode()
     for (const device of ['a', 'b']) await node.set('device_state', device, 'INUSE', { ttl: 5 })
     expect(warnings).toEqual([expect.stringMatching(/no option ttl, and ignores it: .*ttlMs/)])
+  })
+
+  test.for([
+    ['createNode', () => createNode({ dataDir: 'data' })],
+    ['defineChannel', () => defineChannel({ name: 'calls', value: isFiniteNumber, last: true })],
+  ] as const)('cause a warning that lists only the documented options of %s', ([, call]) => {
+    const warnings = collectWarnings()
+    call()
+
+    const listed = warnings[0]!.split('it has ')[1]!.split(', ')
+    const reference = read('src/manual/reference/library.md')
+    expect(listed).toContain('name')
+    expect(listed.filter((name) => !new RegExp(`- \`${name}\\??:`).test(reference))).toEqual([])
+  })
+
+  test('cause a warning for a cluster key that is undefined, but not for an omitted one', () => {
+    const warnings = collectWarnings()
+    createNode({})
+    expect(warnings).toEqual([])
+
+    createNode({ clusterKey: undefined })
+    expect(warnings).toEqual([expect.stringMatching(/clusterKey .* is undefined.* generated key/)])
   })
 
   test('accept a cluster key as hexadecimal digits or as bytes', async () => {

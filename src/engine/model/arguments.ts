@@ -9,6 +9,8 @@ export interface ArgumentType {
   /** How error messages describe the type, for example `a string`. */
   readonly name: string
   readonly test: (value: any) => boolean
+  /** Whether the option is undocumented, so that no message may suggest it. */
+  readonly isInternal?: boolean
 }
 
 /** Maps each property of an options object to its runtime type check. */
@@ -77,7 +79,9 @@ export function validateOptions<Options extends object>(
   assertArgumentType(`the argument of ${functionName} with its options`, options, anObject)
   for (const name of Object.keys(options)) {
     if (!Object.hasOwn(optionTypes, name)) {
-      const known = Object.keys(optionTypes).join(', ')
+      const known = Object.entries<ArgumentType>(optionTypes)
+        .flatMap(([option, { isInternal }]) => (isInternal === true ? [] : [option]))
+        .join(', ')
       warnOnce(`${functionName} has no option ${name}, and ignores it: it has ${known}`)
     }
   }
