@@ -126,6 +126,41 @@ describe('joining across sites', () => {
       expect(seesDeviceOf(office, branch)).toBe(outageMs < 15_000)
     }
   })
+
+  /** Restarts a server that then cannot reach the other one, and returns how long it takes to join. */
+  async function measureLonelyRestartMs(server: VirtualServer, other: VirtualServer) {
+    await server.stop()
+    other.kill()
+    await server.start()
+    return server.cluster.until(() => server.node.hasJoined(), 20_000, 100)
+  }
+
+  test('does not wait for a near server whose first pings were slow', async () => {
+    const cluster = new FaithfulCluster({ seed: 1 })
+    const [first] = await addServers(cluster, 1)
+    cluster.hub.line(['server2'], { roundTripMs: 2 }).delayMs = 10
+    const [second] = await cluster.add(1, { peers: ['server1'] })
+    await waitUntil(cluster, () => second!.node.hasJoined(), 5000)
+    expect(first.node.members()[1]).toMatchObject({ distance: 'far' })
+
+    expect(await measureLonelyRestartMs(first, second!)).toBeLessThan(6000)
+  })
+
+  test.for(['branch', 'office'])(
+    'waits for a known branch just after a restart of the %s',
+    async (site) => {
+      const { cluster, offices, branch } = await startSites(1, { nat: true })
+      const [office] = toTuple(1, offices)
+      await cluster.pass(5000)
+      const restarted = site === 'branch' ? branch : office
+      await restarted.stop()
+      await cluster.pass(3000)
+      await restarted.start()
+      await waitUntil(cluster, () => restarted.node.hasJoined(), 15_000)
+
+      expect(await measureLonelyRestartMs(office, branch)).toBeGreaterThan(14_000)
+    },
+  )
 })
 
 describe('check', () => {
