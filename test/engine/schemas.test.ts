@@ -1,5 +1,6 @@
 /** Tests what a channel's schema lets through, and what happens when a release changes it. */
 import { defineChannel, type StandardSchema } from 'lampfield'
+import type { VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { z } from 'zod'
 import { addServers, FaithfulCluster } from '../support/virtual-cluster.ts'
@@ -123,5 +124,39 @@ describe('a release whose validator rejects stored values', () => {
     await server.node.unset('users', 'cy')
     await cluster.pass(2000)
     expect(messages()).toEqual([])
+  })
+})
+
+describe('a value that a running server writes and another one rejects', () => {
+  async function startWithRejectedValue(lasting: boolean) {
+    const cluster = new FaithfulCluster({ seed: 1 })
+    const [writer] = await addServers(cluster, 1, { channels: [defineUsers(z.any(), lasting)] })
+    const [reader] = await addServers(cluster, 1, { channels: [defineUsers(user, lasting)] })
+    await writer.node.set('users', 'ann', 'Ann')
+    await cluster.pass(5000)
+    expect(messagesOf(reader)).toContainEqual(expect.stringContaining('A value of server1'))
+    return { cluster, reader }
+  }
+  const messagesOf = ({ node }: VirtualServer): string[] =>
+    node.conditions().flatMap(({ kind, message }) => (kind === 'value-refused' ? [message] : []))
+
+  test.for(['set', 'unset'] as const)(
+    'has an alarm until %s repairs its lasting key',
+    async (method) => {
+      const { cluster, reader } = await startWithRejectedValue(true)
+      await (method === 'set'
+        ? reader.node.set('users', 'ann', { name: 'Ann' })
+        : reader.node.unset('users', 'ann'))
+      const [newcomer] = await addServers(cluster, 1, { channels: [defineUsers(user)] })
+      await cluster.pass(5000)
+      expect([reader, newcomer].flatMap(messagesOf)).toEqual([])
+    },
+  )
+
+  test('keeps its alarm in a channel where each server has its own entry', async () => {
+    const { cluster, reader } = await startWithRejectedValue(false)
+    await reader.node.set('users', 'ann', { name: 'Ann' })
+    await cluster.pass(5000)
+    expect(messagesOf(reader)).toHaveLength(1)
   })
 })

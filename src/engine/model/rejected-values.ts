@@ -3,7 +3,7 @@
  * that are rejected. The validator and the reducer can be application code, and may throw on
  * unexpected input. In that case the offending values are left out, and replication continues.
  */
-import { reducerOf, type AnyChannel, type KeyProblem } from './channel.ts'
+import { isLasting, reducerOf, type AnyChannel, type KeyProblem } from './channel.ts'
 import type { EntityId } from './entity-id.ts'
 import { messageOf } from './error.ts'
 import { isNonEmpty, latestReducer, newestOf, type Entries, type Entry } from './reducer.ts'
@@ -16,8 +16,13 @@ export interface RejectedValue {
   readonly reason: string
 }
 
+interface RejectedEntry extends RejectedValue {
+  /** Whether the key is valid and lasting, so that only its newest value matters. */
+  readonly isLastingValue: boolean
+}
+
 export class RejectedValues {
-  readonly #rejectedByValidator = new Map<string, RejectedValue>()
+  readonly #rejectedByValidator = new Map<string, RejectedEntry>()
   /**
    * The rejections of lasting keys. A key is listed if this node ignores the key's newest value
    * because one of the application's channel callbacks throws for the key.
@@ -48,7 +53,11 @@ export class RejectedValues {
   }
 
   *all(): Generator<RejectedValue> {
-    yield* this.#rejectedByValidator.values()
+    for (const rejection of this.#rejectedByValidator.values()) {
+      // A server still publishes its entry for a lasting key after another server has replaced it.
+      const isReplaced = rejection.isLastingValue && !this.#hiddenKeys.has(rejection.key)
+      if (!isReplaced) yield rejection
+    }
     yield* this.#rejectedWinners.values()
     for (const rejections of this.#rejectedByReducer.values()) yield* rejections
   }
@@ -60,7 +69,8 @@ export class RejectedValues {
    */
   validateValue(key: string, entity: EntityId, value: unknown): boolean {
     const reason = value === undefined ? undefined : valueErrorMessage(this.channel, value)
-    this.#recordValidation(key, entity, reason)
+    const isLastingValue = reason !== undefined && isLasting(this.channel, key)
+    this.#recordValidation(key, entity, reason, isLastingValue)
     return value !== undefined && reason === undefined
   }
 
@@ -111,9 +121,14 @@ export class RejectedValues {
     return (result as TEntry | undefined) ?? newestOf(latestReducer(), tied)
   }
 
-  #recordValidation(key: string, entity: EntityId, reason: string | undefined): void {
+  #recordValidation(
+    key: string,
+    entity: EntityId,
+    reason: string | undefined,
+    isLastingValue = false,
+  ): void {
     if (reason !== undefined) {
-      this.#rejectedByValidator.set(`${entity} ${key}`, { key, entity, reason })
+      this.#rejectedByValidator.set(`${entity} ${key}`, { key, entity, reason, isLastingValue })
     } else if (this.#rejectedByValidator.size > 0) {
       this.#rejectedByValidator.delete(`${entity} ${key}`)
     }
