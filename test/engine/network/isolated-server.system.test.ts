@@ -48,9 +48,9 @@ const cases: [
     /10\.77\.0\.\d has a different cluster key/,
   ],
   [
-    'a key on one side',
+    'a generated key on one side',
     [{ clusterKey: keys[0] }, {}],
-    /10\.77\.0\.\d has a different cluster key, or only one/,
+    /10\.77\.0\.\d has a different cluster key/,
   ],
   [
     'another key, without multicast',
@@ -283,7 +283,7 @@ fullDescribe('an isolated server', () => {
       if (other !== undefined) await NodeProcess.start(t, { host: second, mdns: true, ...other })
       const data = ['--data-dir', join(directory, String(index))]
       spawnOnHost(host, [program, 'start', ...data, ...flags]).stdout!.resume()
-      await until(async () => reason.test((await cli(['check', ...data])).out))
+      await expect.poll(async () => (await cli(['check', ...data])).out).toMatch(reason)
       const check = spawnOnHost(host, [program, 'check', ...data])
       const [out, [exit]] = await Promise.all([text(check.stdout!), once(check, 'exit')])
       expect(out).toMatch(reason)
