@@ -122,7 +122,8 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
   /**
    * Publishes a value, or removes this node's entry if `value` is undefined. A write can be
    * backdated with `options.time`. A backdated write is skipped if this node already has an entry
-   * for the key and any server's entry is newer than the write.
+   * for the key and any server's entry is newer than the write. For a mailbox, only this node's own
+   * entry counts, because a spare relies on that entry being current even while it does not win.
    */
   publish(key: string, value: Value | undefined, options: SetOptions = {}): void {
     const { spare, isLasting } = this.gate ?? {}
@@ -135,6 +136,20 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
       const isRedundant = isSeed && spare.isConfigured && this.get(key) !== undefined
       if (!isRedundant) this.#write(key, value, options)
     })
+  }
+
+  /** Whether this node's own entry determines a lasting key's current value. */
+  isOwnEntryWinning(key: string): boolean {
+    if (this.ownValue(key) === undefined || this.get(key) === undefined) return false
+    return this.node.explain(this.name, key).setBy === this.node.entity
+  }
+
+  /**
+   * Replaces the winning value of a lasting key, even on a passive spare. The write is dated just
+   * after that value, so that it cannot override a later change.
+   */
+  amend(key: string, value: Value): void {
+    this.#write(key, value, { time: (this.timeOfWinner(key) ?? 0) + 1 })
   }
 
   #write(key: string, value: Value | undefined, options: SetOptions): void {
@@ -153,7 +168,10 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
   }
 
   #isBackdatedWriteObsolete(key: string, time: number): boolean {
-    return this.ownValue(key) !== undefined && time < (this.newestTimeOf(key) ?? 0)
+    const rivals = this.entriesOf(key).filter(
+      ({ entity }) => this.name !== 'mwi' || entity === this.node.entity,
+    )
+    return this.ownValue(key) !== undefined && rivals.some((entry) => time < entry.time)
   }
 
   #hasRole(role: 'publish' | 'subscribe'): boolean {
