@@ -21,12 +21,13 @@ const keyFileName = 'cluster.key'
 
 /**
  * Writes the cluster key and the configuration file, either both or neither. Returns messages that
- * tell the user what was changed.
+ * tell the user what was changed. `copyOf` declares this server a warm spare of that server.
  */
 export function writeClusterConf(
   configFile: string,
   dataDirectory: string,
   invitation: Invitation,
+  copyOf?: string,
 ): string[] {
   const { cluster, keys } = invitation
   const keyFile = resolve(dirname(configFile), keyFileName)
@@ -35,7 +36,9 @@ export function writeClusterConf(
     const before = draft.readText(configFile)
     const owner = findNodeOwner(dataDirectory)
     const backupMessages = draftKeyFile(draft, keyFile, keys, owner)
-    const text = withInvitation(before ?? '', invitation)
+    const joinedText = withInvitation(before ?? '', invitation)
+    const text =
+      copyOf === undefined ? joinedText : withSetting(joinedText, 'asterisk', 'copy_of', [copyOf])
     const addedLines = text
       .split('\n')
       .filter((line) => line !== '' && !(before ?? '').split('\n').includes(line))
