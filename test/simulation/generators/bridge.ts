@@ -108,6 +108,8 @@ class BridgeHistory extends RandomHistory {
   readonly #reportsMissingUntil = new Map<VirtualSite, number>()
   readonly #violations: string[] = []
   readonly #hasSpare: boolean
+  /** The spare's latest entry for each mailbox, and whether it amends the count of a takeover. */
+  readonly #spareCounts = new Map<string, { text: string; time: number; isAmendment: boolean }>()
   /** Since when the spare has been able to see that Asterisk runs on the main server. */
   #mainSeenSince: number | undefined
   #isPartitioned = false
@@ -550,6 +552,7 @@ class BridgeHistory extends RandomHistory {
       if (isCombined || this.#checkedEntries.has(name)) return
       this.#checkedEntries.add(name)
       this.log(site.server.name, `  publishes ${key} = ${text} at ${time}`)
+      const isAmendment = site === this.#spare && this.#recordSpareCount(site, key, text, time)
       // Entries with time 0 are a server's initial values at installation, which never override a
       // change.
       if (time === 0) return
@@ -567,10 +570,12 @@ class BridgeHistory extends RandomHistory {
         (candidate) => candidate.site === site && candidate.value === text && !candidate.hasEntry,
       )
       if (change === undefined) {
+        if (isAmendment) return
         this.#recordViolation(site, `sets ${key} to ${text}, and no person or program did`)
         return
       }
       change.hasEntry = true
+      if (isAmendment) return
 
       const mayBeFromProgram = changes.some(
         (each) => each.site === site && each.value === text && !each.isDoubtful,
@@ -579,6 +584,33 @@ class BridgeHistory extends RandomHistory {
         this.#recordViolation(site, `sets ${key} to ${text}, although its main server runs`)
       }
     })
+  }
+
+  /**
+   * Returns whether an entry of the spare amends its count from a takeover. It must directly follow
+   * that count, and either restore the main server's count or leave a lit lamp on.
+   */
+  #recordSpareCount({ node }: VirtualSite, key: string, text: string, time: number): boolean {
+    if (!mailboxes.includes(key)) return false
+
+    const previous = this.#spareCounts.get(key)
+    const mainEntry = node
+      .explain('mwi', key)
+      .entries.find(({ name }) => name === this.#sites[0]!.server.name)
+    const isMainCount = text === (mainEntry === undefined ? '0/0' : formatValue(mainEntry.value))
+    const isAmendment =
+      previous?.time === time - 1 &&
+      (isMainCount || [previous.text, text].every((counts) => !counts.startsWith('0/')))
+    this.#spareCounts.set(key, { text, time, isAmendment })
+    return isAmendment
+  }
+
+  /** Whether the current count of a mailbox is the spare's amendment. */
+  #isAmended(key: string): boolean {
+    const entry = this.#spareCounts.get(key)
+    return (
+      entry?.isAmendment === true && entry.time === this.#sites[0]!.node.timeOfWinner('mwi', key)
+    )
   }
 
   /**
@@ -606,7 +638,7 @@ class BridgeHistory extends RandomHistory {
       const value = this.#valueOf(this.#sites[0]!.node, key)
       const allowed = this.#allowedValues(key)
       assert(
-        allowed === undefined || allowed.includes(value),
+        allowed === undefined || allowed.includes(value) || this.#isAmended(key),
         `${key} is ${value}, and must be ${allowed?.join(' or ')}`,
       )
       this.#agreedValues.set(key, value)
