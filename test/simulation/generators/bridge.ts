@@ -580,6 +580,8 @@ class BridgeHistory extends RandomHistory {
       const mayBeFromProgram = changes.some(
         (each) => each.site === site && each.value === text && !each.isDoubtful,
       )
+      // The main server may have failed since it was last watched.
+      if (site === this.#spare) this.#watchMainServer()
       if (site === this.#spare && this.#isSpareSurelyPassive && !mayBeFromProgram) {
         this.#recordViolation(site, `sets ${key} to ${text}, although its main server runs`)
       }
