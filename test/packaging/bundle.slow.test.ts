@@ -86,7 +86,7 @@ describe('the bundled daemon', () => {
   test('has only Latin-1 in its large chunks, which V8 stores in one byte a character', async () => {
     const directory = dirname(await bundle('src/app/cli/main.ts'))
     const chunks = readdirSync(directory)
-      .filter((name) => name.startsWith('lampfield-src-cli-main.ts'))
+      .filter((name) => name.startsWith('lampfield-src-app-cli-main.ts'))
       .map((name) => readFileSync(join(directory, name), 'utf8'))
       .filter(({ length }) => length > 200_000)
 

@@ -118,7 +118,7 @@ if (cluster.isPrimary) {
   await node.start()
   await node.set(slots, 'free', 10)
   const starts = (node.get(counts, 'starts') ?? 0) + 1
-  await node.set(counts, 'starts', starts)
+  if (countsStarts === true) await node.set(counts, 'starts', starts)
 
   const server = createServer((_, response) => {
     response.setHeader('connection', 'close').flushHeaders()

@@ -6,6 +6,7 @@ import { execFileSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, describe, expect, test } from 'vitest'
+import { bareEnv } from '../../support/home.ts'
 import { example, root } from '../../support/manual-pages.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
 import { fetchWithToken } from '../../support/http-token.ts'
@@ -105,7 +106,7 @@ describe("the manual's example with an abort signal", () => {
     const output = execFileSync(process.execPath, ['--import', 'tsx', file], {
       cwd: root,
       encoding: 'utf8',
-      env: { NO_COLOR: '1' },
+      env: { ...bareEnv(), NO_COLOR: '1' },
     })
     expect(output).toMatch(
       /^\[\s+\{\s+key: 'Custom:door',\s+value: 'RINGING',\s+expiresAt: \d+\s+\}\s+\]\n$/,
