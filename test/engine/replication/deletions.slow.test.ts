@@ -16,6 +16,7 @@ const notes = defineChannel({
   name: 'notes',
   value: (value): value is string => typeof value === 'string',
   lasting: true,
+  persistent: false,
 })
 const dayMs = 86_400_000
 
