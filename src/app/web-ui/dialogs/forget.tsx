@@ -31,7 +31,7 @@ export function ForgetDialog({
   const entries = useQuery('listEntries', { query: { channel: 'mwi' } }, { refreshOn: [] })
   const forget = async (): Promise<void> => {
     await sendRequest('forgetServer', { key: entity }).catch((failure: unknown) => {
-      // Somebody else was quicker.
+      // Another administrator may have forgotten the server in the meantime.
       if (!(failure instanceof NotFoundError)) throw failure
     })
     showNotice(`${name} is forgotten`)

@@ -13,7 +13,7 @@
 
 type Tuple = readonly unknown[]
 
-/** The same tolerance as for the clocks of two nodes, so that all nodes derive the same time. */
+/** This equals the tolerance for the clocks of two nodes, so that all nodes derive the same time. */
 const toleranceMs = 2000
 
 export function migrateRecords(saved: ReadonlyMap<string, unknown>): Map<string, unknown> {
