@@ -4,7 +4,7 @@
  * the password database, so start every child with `bareEnv`, or with the whole environment.
  */
 import { existsSync, mkdtempSync, rmSync } from 'node:fs'
-import { homedir, tmpdir, userInfo } from 'node:os'
+import { homedir, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { defaultKeyFileName, readDefaultKeys } from '../../src/engine/network/default-key.ts'
 
@@ -32,11 +32,12 @@ export function setup(): () => void {
   process.env['npm_config_userconfig'] ??= join(homedir(), '.npmrc')
   process.env['npm_config_cache'] ??= join(homedir(), '.npm')
 
+  const realKeyFile = join(homedir(), defaultKeyFileName)
+  const hadRealKey = existsSync(realKeyFile)
+
   const home = mkdtempSync(join(tmpdir(), 'lampfield-home-'))
   for (const name of ['TEST_HOME', 'HOME', 'USERPROFILE']) process.env[name] = home
 
-  const realKeyFile = join(userInfo().homedir, defaultKeyFileName)
-  const hadRealKey = existsSync(realKeyFile)
   return () => {
     rmSync(home, { recursive: true })
     if (hadRealKey || !existsSync(realKeyFile)) return
