@@ -28,7 +28,8 @@ import {
 import { readDescription } from '../../src/engine/membership/description.ts'
 import { isDialable } from '../../src/engine/network/address.ts'
 import { parseListenAddress, parsePeerAddress } from '../../src/engine/network/address.ts'
-import { decodeStoreContent, encodeRecord } from '../../src/engine/storage/records.ts'
+import { decodeWithOldRecords } from '../../src/engine/storage/migration/checksums.ts'
+import { encodeRecord } from '../../src/engine/storage/records.ts'
 import { parseRemoteNode } from '../../src/app/api/client/remote.ts'
 import { readTextFile } from '../../src/app/user-io/text-file.ts'
 import { readTokenFile } from '../../src/app/api/token.ts'
@@ -150,7 +151,7 @@ const parsers: Record<string, Parser> = {
     ],
   },
   'stored records': {
-    parse: (input) => decodeStoreContent([[Buffer.from('name'), input.toString()]]),
+    parse: (input) => decodeWithOldRecords([[Buffer.from('name'), input.toString()]]),
     samples: [encodeRecord('name', ['INUSE', 7])],
   },
 

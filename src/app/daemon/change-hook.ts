@@ -118,7 +118,7 @@ export class ChangeHook {
    */
   async resume(): Promise<void> {
     // Load the states from before the restart. There are none if the previous daemon process had no
-    // `on_change` hook configured, or was an older release.
+    // `on_change` hook configured.
     const saved = await this.#restartFile.consume(
       (tuples): ReportedStates => new Map(tuples.map(([id, ...states]) => [id, states])),
     )

@@ -4,7 +4,7 @@
  * become a wrong value and spread to all servers.
  *
  * A record is JSON followed by a checksum of its name and that JSON. The checksum is encoded in the
- * four characters that JSON treats as whitespace, so earlier releases can still parse the record.
+ * four characters that JSON treats as whitespace, so the record is still valid JSON.
  * One extra record holds the XOR of all checksums, which reveals the loss of a whole record.
  */
 import { hash } from 'node:crypto'
@@ -25,22 +25,17 @@ export function encodeRecord(name: string, value: unknown): string {
   return text
 }
 
-type DecodedRecord =
-  | { readonly kind: 'sound'; readonly value: unknown; readonly checksum: number }
-  /** An old record without a checksum: see `migration/records.ts`. */
-  | { readonly kind: 'unchecked'; readonly value: unknown }
-  | { readonly kind: 'damaged' }
-
-function decodeRecord(name: string, text: string): DecodedRecord {
+/** Returns undefined if the record is damaged. */
+function decodeRecord(
+  name: string,
+  text: string,
+): { value: unknown; checksum: number } | undefined {
   const json = text.trimEnd()
-  const value = tryParseJson(json)
-  if (value === undefined) return { kind: 'damaged' }
-  if (json === text) return { kind: 'unchecked', value }
-
   const checksum = storedChecksumOf(text)
   const isValid =
     text.length === json.length + checksumLength && checksum === computeChecksum(name, json)
-  return isValid ? { kind: 'sound', value, checksum } : { kind: 'damaged' }
+  const value = isValid ? tryParseJson(json) : undefined
+  return value === undefined ? undefined : { value, checksum }
 }
 
 /** Extracts the checksum from the end of a record. Returns 0 if there is no record or checksum. */
@@ -58,8 +53,6 @@ export interface StoreContent {
   readonly values: Map<string, unknown>
   /** The XOR of the checksums of all valid records. */
   readonly total: number
-  /** Names of the records that have no checksum. */
-  readonly unchecked: readonly string[]
   /**
    * Names of the records that were skipped as damaged. They are raw bytes, because a name can be
    * damaged too.
@@ -72,39 +65,33 @@ export interface StoreContent {
   readonly isIncomplete: boolean
 }
 
-export function decodeStoreContent(
-  records: Iterable<readonly [name: Buffer, text: string]>,
-): StoreContent {
+export type RawRecord = readonly [name: Buffer, text: string]
+
+export function decodeStoreContent(records: Iterable<RawRecord>): StoreContent {
   const values = new Map<string, unknown>()
-  const namesWithoutChecksum: string[] = []
   const damaged: Buffer[] = []
   let total = 0
 
   for (const [nameBytes, text] of records) {
     const name = nameBytes.toString()
     const record = decodeRecord(name, text)
-    if (record.kind === 'damaged') {
+    if (record === undefined) {
       damaged.push(nameBytes)
       continue
     }
     values.set(name, record.value)
-    if (record.kind === 'unchecked') namesWithoutChecksum.push(name)
-    else if (name !== totalChecksumKey) total ^= record.checksum
+    if (name !== totalChecksumKey) total ^= record.checksum
   }
 
-  // Compare the XOR of all checksums with the stored total, to detect lost records. Skip the
-  // comparison if any record lacks a checksum, because an earlier release has then written to the
-  // store without updating the total.
-  const isIncomplete =
-    namesWithoutChecksum.length === 0 && total !== (values.get(totalChecksumKey) ?? 0)
+  const isIncomplete = total !== (values.get(totalChecksumKey) ?? 0)
   values.delete(totalChecksumKey)
-  return { values, total, unchecked: namesWithoutChecksum, damaged, isIncomplete }
+  return { values, total, damaged, isIncomplete }
 }
 
 const computeChecksum = (name: string, json: string): number =>
   Number.parseInt(hash('sha1', `${name}\0${json}`, 'hex').slice(0, 8), 16) | 0
 
-function tryParseJson(json: string): unknown {
+export function tryParseJson(json: string): unknown {
   try {
     return JSON.parse(json)
   } catch {

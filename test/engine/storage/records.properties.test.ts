@@ -1,13 +1,10 @@
 import { describe, expect, test } from 'vitest'
-import {
-  decodeStoreContent,
-  encodeRecord,
-  totalChecksumKey,
-} from '../../../src/engine/storage/records.ts'
+import { decodeWithOldRecords } from '../../../src/engine/storage/migration/checksums.ts'
+import { encodeRecord, totalChecksumKey } from '../../../src/engine/storage/records.ts'
 import { anyString, fc, json } from '../../support/properties.ts'
 
 const names = anyString.filter((name) => name !== totalChecksumKey)
-const readRecord = (name: string, text: string) => decodeStoreContent([[Buffer.from(name), text]])
+const readRecord = (name: string, text: string) => decodeWithOldRecords([[Buffer.from(name), text]])
 
 describe('a stored record', () => {
   test('round-trips', () => {

@@ -2,11 +2,10 @@
  * Brings the records of a store that release 0.5 or earlier wrote into today's form. This happens in
  * memory at each start, so the disk keeps the old form until a record is overwritten.
  *
- * Three older forms remain valid, and need no conversion:
+ * Two older forms remain valid, and need no conversion:
  *
  * - Up to 0.4, a lasting value had no dot. A new dot would bring back a value that the cluster has
  *   deleted.
- * - Up to 0.5, a record had no checksum. The next write to the store adds the checksums.
  * - Up to 0.5, a store had no `cluster` record, and no `ports` record, so its node keeps listening
  *   on a second port. Release 0.2 used only that port, and firewall rules may allow no other.
  */
