@@ -42,13 +42,14 @@ export async function askForMainServer(
     .map(({ key }) => key)
   if (mailboxes.length === 0) return undefined
 
-  const { mdns, listen } = nodeConf.general
+  const { mdns, listen, heartbeatMs } = nodeConf.general
   const { servers, entries } = await visitCluster({
     cluster,
     clusterKey: keys,
     peers,
     mdns,
     listen,
+    heartbeatMs,
   })
   // Servers that already work together, and only change their key, need no question.
   const known = new Set(
