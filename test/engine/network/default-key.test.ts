@@ -73,7 +73,9 @@ describe('the default key', () => {
   test('is in the data directory if there is no home, and stays there', async () => {
     const dataDirectory = join(directory, 'data')
     useHome(join(directory, 'nonexistent'))
-    await expect(startNode()).rejects.toThrow('give createNode a clusterKey or a dataDirectory')
+    await expect(startNode()).rejects.toThrow(
+      /ENOENT.*nonexistent.*give createNode a clusterKey or a dataDirectory/,
+    )
 
     await (await startNode({ dataDirectory })).stop()
     expect(existsSync(join(dataDirectory, '.lampfield.key'))).toBe(true)
