@@ -2,6 +2,7 @@
  * The interface through which a node reads the time, with its default implementation and helpers for
  * timers. The clock is injected, so that tests can run whole clusters in virtual time.
  */
+import { uptime } from 'node:os'
 import { onAbort, type Cancel } from './abort.ts'
 
 /** A node's source of time and timers. Tests can supply a `VirtualClock`. */
@@ -13,6 +14,12 @@ export interface Clock {
   wallMs(): number
   /** Returns the time of a monotonic clock in milliseconds. Nodes use it for all deadlines. */
   now(): number
+  /**
+   * Returns the milliseconds since the machine booted, including the time for which it was
+   * suspended. Provide this method if `now` and `after` pause during a suspension, so that a time to
+   * live keeps running.
+   */
+  uptimeMs?(): number
   /**
    * Calls `task` once after `delayMs` milliseconds. With a delay of 0, the task runs after the
    * current turn of the event loop.
@@ -30,6 +37,7 @@ export const maxTimerDelayMs: number = 2 ** 31 - 1
 export const systemClock: Clock = {
   wallMs: Date.now,
   now: () => performance.now(),
+  uptimeMs: () => uptime() * 1000,
   after(delayMs, task) {
     if (delayMs <= 0) {
       // Use `setImmediate`, because `setTimeout` rounds a delay of 0 up to 1 ms.
@@ -47,10 +55,14 @@ export const systemClock: Clock = {
   },
 }
 
+/** Returns the clock's uptime, or its monotonic time if it has none. */
+export const uptimeMsOf = (clock: Clock): number => clock.uptimeMs?.() ?? clock.now()
+
 /** Returns a clock whose timers pass an exception to `onError`, instead of ending the process. */
 export const guardTimers = (clock: Clock, onError: (error: unknown) => void): Clock => ({
   wallMs: () => clock.wallMs(),
   now: () => clock.now(),
+  uptimeMs: () => uptimeMsOf(clock),
   after: (delayMs, task) =>
     clock.after(delayMs, () => {
       try {
