@@ -5,6 +5,9 @@
  *
  * Every node that knew a forgotten server persists and publishes that it is forgotten, until the
  * server returns. A node that was down in the meantime can therefore learn it from any of them.
+ *
+ * A node that was down when the server returned goes on publishing the old `forget`. The nodes that
+ * saw the return therefore remember that `forget` as _revoked_, so that it cannot hide a later crash.
  */
 import type { EntityId } from '../model/entity-id.ts'
 import { invalidArgument } from '../model/error.ts'
@@ -31,9 +34,19 @@ const maxLeftMembers = 200
 /** Maximum number of forgotten servers that this node persists and publishes. */
 const maxForgottenServers = 100
 
+type PublishedServer = Omit<ForgottenServer, 'peer'>
+
+/** One node's statement that a peer is forgotten. A node of release 1.7 publishes only the peer ID. */
+interface Forget {
+  readonly peer: string
+  readonly server: PublishedServer | undefined
+}
+
 export class Departures {
   /** The servers that this node has forgotten and not seen alive since, oldest first. */
   #forgottenServers: readonly ForgottenServer[]
+  /** The revoked records of forgotten servers, oldest first. */
+  #returnedServers: readonly ForgottenServer[]
 
   constructor(
     private readonly memberlist: Memberlist,
@@ -41,7 +54,8 @@ export class Departures {
     private readonly store: Pick<NodeStore, 'forgottenServers' | 'persistForgottenServers'>,
     private readonly clock: Clock,
   ) {
-    this.#forgottenServers = store.forgottenServers
+    this.#forgottenServers = store.forgottenServers.filter(({ hasReturned }) => !hasReturned)
+    this.#returnedServers = store.forgottenServers.filter(({ hasReturned }) => hasReturned)
   }
 
   get forgottenServers(): readonly ForgottenServer[] {
@@ -50,11 +64,7 @@ export class Departures {
 
   /** Returns the peer IDs that were forgotten on any live node. */
   forgottenPeers(): Set<string> {
-    const published = this.memberlist
-      .others()
-      .filter(isLive)
-      .flatMap(({ description }) => description?.forgets ?? [])
-    return new Set([...this.#forgottenServers.map(({ peer }) => peer), ...published])
+    return new Set(this.#listForgets().map(({ peer }) => peer))
   }
 
   /**
@@ -62,22 +72,27 @@ export class Departures {
    * the forgotten one is left alone, because it shows that the server has returned since.
    */
   adoptForgotten(knownServers: readonly KnownServer[]): void {
-    const lastIncarnations = new Map<string, number>()
-    for (const { description } of this.memberlist.others().filter(isLive)) {
-      for (const server of description?.forgottenServers ?? []) {
-        const id = idOf(server)
-        lastIncarnations.set(id, Math.max(server.incarnation ?? 0, lastIncarnations.get(id) ?? 0))
-      }
-    }
-    // A node of release 1.7 publishes only peer IDs.
-    const peers = this.forgottenPeers()
-    const isForgotten = (server: KnownServer): boolean =>
-      peers.has(server.peer) ||
-      (server.incarnation ?? 0) <= (lastIncarnations.get(idOf(server)) ?? -1)
+    const byPeer = new Map<string, Forget>()
+    const latestById = new Map<string, Forget>()
+    for (const forget of this.#listForgets()) {
+      byPeer.set(forget.peer, forget)
+      if (forget.server === undefined) continue
 
-    const adopted = knownServers.filter(
-      (server) => server.isTemporary !== true && isForgotten(server) && !this.#isRunning(server),
-    )
+      const id = idOf(forget.server)
+      const isLatest = incarnationOf(forget.server) >= incarnationOf(latestById.get(id)?.server)
+      if (isLatest) latestById.set(id, forget)
+    }
+    const findForget = (server: KnownServer): Forget | undefined => {
+      const latest = latestById.get(idOf(server))
+      const hasReturned = incarnationOf(server) > incarnationOf(latest?.server)
+      return byPeer.get(server.peer) ?? (hasReturned ? undefined : latest)
+    }
+
+    const adopted = knownServers.flatMap((server) => {
+      const forget = findForget(server)
+      if (forget === undefined || server.isTemporary === true || this.#isRunning(server)) return []
+      return { ...server, forgottenAt: forget.server?.forgottenAt }
+    })
     if (adopted.length > 0) this.#recordForgotten(adopted)
   }
 
@@ -108,7 +123,8 @@ export class Departures {
       throw invalidArgument(`${matching[0]!.name} is alive: stop its node first`)
     }
 
-    this.#recordForgotten(stopped)
+    const forgottenAt = this.clock.wallMs()
+    this.#recordForgotten(stopped.map((record) => ({ ...record, forgottenAt })))
     const entities = stopped.map(({ entity }) => entity)
     return entities.filter((entity) => !live.some((description) => description.entity === entity))
   }
@@ -126,8 +142,7 @@ export class Departures {
    */
   sweep(): void {
     const now = this.clock.now()
-    const absentServers = this.#forgottenServers.filter((server) => !this.#isRunning(server))
-    if (absentServers.length < this.#forgottenServers.length) this.#setForgotten(absentServers)
+    this.#revokeForgetsOfRunningServers()
 
     const forgottenPeers = this.forgottenPeers()
     this.removeReplacedBy(this.memberlist.all().filter(({ feed }) => feed.isActive))
@@ -141,6 +156,34 @@ export class Departures {
       if (isDue && !member.isConnected) this.#remove(member)
     }
     this.#removeExcessLeftMembers()
+  }
+
+  /** Lists what this node and the other live nodes have forgotten, unless it has been revoked. */
+  #listForgets(): Forget[] {
+    const revokedIds = new Set(this.#returnedServers.map(forgetIdOf))
+    const published = this.memberlist
+      .others()
+      .filter(isLive)
+      .flatMap(({ description }) => {
+        const { forgets = [], forgottenServers = [] } = description ?? {}
+        return forgets.map((peer, index): Forget => ({ peer, server: forgottenServers[index] }))
+      })
+      .filter(({ server }) => server === undefined || !revokedIds.has(forgetIdOf(server)))
+    return [
+      ...published,
+      ...this.#forgottenServers.map((server) => ({ peer: server.peer, server })),
+    ]
+  }
+
+  #revokeForgetsOfRunningServers(): void {
+    const running = this.#forgottenServers.filter((server) => this.#isRunning(server))
+    if (running.length === 0) return
+
+    const revoked = running
+      .filter(({ forgottenAt }) => forgottenAt !== undefined)
+      .map((server) => ({ ...server, hasReturned: true }))
+    this.#returnedServers = [...this.#returnedServers, ...revoked].slice(-maxForgottenServers)
+    this.#setForgotten(this.#forgottenServers.filter((server) => !running.includes(server)))
   }
 
   #isRunning({ entity, name, peer }: ForgottenServer): boolean {
@@ -157,15 +200,22 @@ export class Departures {
       name,
       peer,
       incarnation = byPeer.get(peer)?.incarnation ?? 0,
+      forgottenAt,
     } of servers) {
-      byPeer.set(peer, { entity, name, peer, incarnation })
+      byPeer.set(peer, {
+        entity,
+        name,
+        peer,
+        incarnation,
+        ...(forgottenAt !== undefined && { forgottenAt }),
+      })
     }
     this.#setForgotten([...byPeer.values()].slice(-maxForgottenServers))
   }
 
   #setForgotten(servers: readonly ForgottenServer[]): void {
     this.#forgottenServers = servers
-    this.store.persistForgottenServers(servers)
+    this.store.persistForgottenServers([...this.#returnedServers, ...servers])
   }
 
   #removeExcessLeftMembers(): void {
@@ -191,6 +241,11 @@ const toForgottenServer = ({ peer, description }: DescribedMember): ForgottenSer
 
 const idOf = ({ entity, name }: Pick<ForgottenServer, 'entity' | 'name'>): string =>
   `${entity} ${name}`
+
+const forgetIdOf = (server: PublishedServer): string => `${idOf(server)} ${server.forgottenAt}`
+
+const incarnationOf = (server: Pick<KnownServer, 'incarnation'> | undefined): number =>
+  server?.incarnation ?? 0
 
 /** Returns the time at which a member that is not live can be removed from the memberlist. */
 function retainedUntil({ status, description, health, contact }: Member): number {

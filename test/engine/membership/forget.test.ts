@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { FaithfulCluster, startVirtualCluster } from '../../support/virtual-cluster.ts'
-import { waitUntilAllAlive, waitUntil } from '../../support/virtual-wait.ts'
+import { waitUntilAllAlive, waitUntilAllNear, waitUntil } from '../../support/virtual-wait.ts'
 
 describe('forget', () => {
   test('removes a dead server and its mailboxes everywhere, until it returns', async () => {
@@ -85,6 +85,33 @@ describe('forget', () => {
     await cluster.pass(5000)
 
     expect(b.node.conditions()).toMatchObject([{ kind: 'server-dead', server: 'server3' }])
+  })
+
+  test('does not hide the death of a server that has returned from a partition', async () => {
+    const [cluster, a, b, c] = await startVirtualCluster(3)
+    await waitUntilAllNear(cluster)
+    cluster.hub.partition(['server1', 'server2'], ['server3'])
+    await cluster.pass(10_000)
+    await a.node.forget('server3')
+    await cluster.pass(2000)
+    await a.stop()
+    cluster.hub.heal()
+    await cluster.pass(5000)
+    c.kill()
+    await cluster.pass(5000)
+
+    await a.start()
+    await cluster.pass(3000)
+    expect(b.node.conditions()).toMatchObject([{ kind: 'server-dead', server: 'server3' }])
+
+    await b.stop()
+    await b.start()
+    await cluster.pass(3000)
+    expect(b.node.conditions()).toContainEqual(expect.objectContaining({ server: 'server3' }))
+
+    await b.node.forget('server3')
+    await cluster.pass(2000)
+    expect(b.node.conditions()).toEqual([])
   })
 
   test('has no lasting effect on a server that was only behind a partition', async () => {
