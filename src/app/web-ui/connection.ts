@@ -7,7 +7,12 @@ import { fetchJson, fetchStreamRefusal, UnauthorizedError } from './api.ts'
 import { logFailure } from './browser.ts'
 import { EventStream } from './event-stream.ts'
 import { addRecentEvent, type FeedEvent } from './recent-events.ts'
-import { isLiveMember, listMissingServers, selectExpiredLamps } from './absent-servers.ts'
+import {
+  findUnlistedEntities,
+  isLiveMember,
+  listMissingServers,
+  selectExpiredLamps,
+} from './absent-servers.ts'
 import type { LampStates, StateStore } from './state-store.ts'
 
 /**
@@ -156,10 +161,10 @@ export class DaemonConnection {
       this.#lastFetchedAt.hints = performance.now()
     }
 
-    // After a restart, the node no longer has the states of a missing server.
-    const isMissing = (lamps: LampStates): boolean =>
-      missingServers.some(({ entity }) => entity === lamps.values().next().value?.by)
-    const lastKnown = new Map([...this.states.lastKnown].filter(([, lamps]) => isMissing(lamps)))
+    const unlistedEntities = findUnlistedEntities(node, members)
+    const isUnlisted = (lamps: LampStates): boolean =>
+      unlistedEntities.has(lamps.values().next().value?.by)
+    const lastKnown = new Map([...this.states.lastKnown].filter(([, lamps]) => isUnlisted(lamps)))
     for (const member of members.filter((each) => !isLiveMember(each) && each.entries > 0)) {
       const lamps = this.states.lastKnown.get(member.peer) ?? (await fetchLastKnownLamps(member))
       if (lamps !== undefined) lastKnown.set(member.peer, lamps)

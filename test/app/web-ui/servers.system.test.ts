@@ -2,6 +2,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { setTimeout } from 'node:timers/promises'
 import type { Page } from 'playwright-core'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { formatConditions } from '../../../src/engine/model/condition.ts'
@@ -84,6 +85,36 @@ describe.runIf(hasPrerequisites('chromium'))('the web UI', () => {
     await expect
       .poll(async () => (await textsOf(page, '#history li')).map((line) => line.slice(9)))
       .toEqual(['pbx2 Not in use', 'pbx1 In use'])
+  })
+
+  test('keeps the people of a stopped server across a restart of its own node', async () => {
+    const nodeOptions = { dataDirectory: createDataDirectory() }
+    const first = await NodeWithApi.start('pbx1', [], {}, nodeOptions)
+    await using pbx2 = await NodeWithApi.start(
+      'pbx2',
+      [first],
+      {},
+      { dataDirectory: createDataDirectory() },
+    )
+    await pbx2.node.set('shared_db', 'cidname/201', 'Bo')
+    await pbx2.node.set('device_state', 'PJSIP/201', 'INUSE')
+    await pbx2.node.settled()
+    // A node saves the servers that it knows at its next heartbeat.
+    await setTimeout(1500)
+    await pbx2.node.stop()
+    const page = await openPage(`${first.loginUrl}/?group=person`)
+    const greyPerson = page.locator('.page.live [data-person="201"].past')
+    await greyPerson.waitFor()
+
+    const port = Number(new URL(first.url).port)
+    await first[Symbol.asyncDispose]()
+    await using second = await NodeWithApi.start('pbx1', [], {}, nodeOptions)
+    await second.server.configureHttp({ host: '127.0.0.1', port })
+    await page.locator('#feed').getByText('Events before this time are missing').waitFor()
+    await greyPerson.waitFor()
+
+    await second.node.forget('pbx2')
+    await greyPerson.waitFor({ state: 'detached' })
   })
 
   test('turns DND off without making an unreachable person look free', async () => {

@@ -33,6 +33,7 @@ export function nodeHandlers({
         waitingFor: node.readiness.waitingFor,
         conditions: node.monitor.conditions(),
         missing: status === 'running' ? node.missingServers() : [],
+        departed: status === 'running' ? node.departedServers() : [],
         page: url() ?? null,
         generatedTokenFile: generatedTokenFile() ?? null,
         problems: asterisk?.().problems ?? [],
