@@ -61,11 +61,13 @@ describe('check', () => {
 
     expect(await check(2)).toMatchObject({
       code: 0,
-      out: expect.stringMatching(/\nall agree, but server3 was not compared directly\n$/),
+      out: expect.stringMatching(/\nno difference found, but server3 was not compared\n$/),
     })
     expect(await check(3)).toMatchObject({
       code: 1,
-      out: expect.stringContaining('3 other servers should agree, 2 did'),
+      out: expect.stringContaining(
+        '3 other servers should agree, 1 did, and 1 behind a relay could not be compared',
+      ),
     })
 
     otherBranch!.kill({ power: true })

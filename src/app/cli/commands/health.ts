@@ -131,11 +131,7 @@ async function runCheck(
   const [node, bridge] = await Promise.all([client.node(), fetchBridgeStatus(client)])
 
   const requiredCount = parseWholeNumber(options.others ?? '0', 0, 1000)
-  const agreeingCount = await countAgreeing(report, client)
-  const quorumProblems =
-    agreeingCount < requiredCount
-      ? [`${requiredCount} other servers should agree, ${agreeingCount} did`]
-      : []
+  const quorumProblems = await findQuorumProblems(report, requiredCount, client)
 
   const setup = await inspectSetup(node, bridge, context)
   const setupAlarms = setup.conditions.filter(({ severity }) => severities[severity].failsCheck)
@@ -156,14 +152,31 @@ async function runCheck(
 }
 
 /**
- * Counts the servers that satisfy `check --others N`: those whose states agree with this node's,
- * plus live servers that are only reachable through another node. The states of the latter cannot
- * be compared directly, but they do reach this node.
+ * Applies `check --others N`. A live server behind a relay cannot be compared, but counts towards N,
+ * because its states do reach this node.
  */
-async function countAgreeing({ members }: Check, client: ApiClient): Promise<number> {
-  const agreeing = members.filter(({ verdict }) => verdict === 'agrees')
+async function findQuorumProblems(
+  report: Check,
+  requiredCount: number,
+  client: ApiClient,
+): Promise<string[]> {
+  const agreeingCount = report.members.filter(({ verdict }) => verdict === 'agrees').length
+  if (agreeingCount >= requiredCount) return []
+
+  const relayedCount = await countRelayed(report, client)
+  if (agreeingCount + relayedCount >= requiredCount) return []
+
+  const problem = `${requiredCount} other servers should agree, ${agreeingCount} did`
+  return [
+    relayedCount === 0
+      ? problem
+      : `${problem}, and ${relayedCount} behind a relay could not be compared`,
+  ]
+}
+
+async function countRelayed({ members }: Check, client: ApiClient): Promise<number> {
   const unreachable = members.filter(({ verdict }) => verdict === 'unreachable')
-  if (unreachable.length === 0) return agreeing.length
+  if (unreachable.length === 0) return 0
 
   const relayed = (await client.members()).filter(
     ({ entity, name, status, connected }) =>
@@ -171,7 +184,7 @@ async function countAgreeing({ members }: Check, client: ApiClient): Promise<num
       !connected &&
       unreachable.some((checked) => checked.entity === entity && checked.name === name),
   )
-  return agreeing.length + relayed.length
+  return relayed.length
 }
 
 function formatCheck(result: CheckResult, output: Output): string {
@@ -210,7 +223,7 @@ function formatConclusion({ agreed, members, conditions }: CheckResult): string 
   const names = members.filter(({ verdict }) => verdict === 'unreachable').map(({ name }) => name)
   if (names.length === 0) return 'all agree'
   const subject = names.length === 1 ? `${names[0]} was` : `${names.length} servers were`
-  return `all agree, but ${subject} not compared directly`
+  return `no difference found, but ${subject} not compared`
 }
 
 function formatQuantile(durationsMs: readonly number[], fraction: number): string {

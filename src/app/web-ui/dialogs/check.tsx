@@ -10,7 +10,10 @@ import { ErrorMessage, Dialog } from './dialog.tsx'
 function titleOf({ data, error }: QueryResult<Check>): string {
   if (error !== undefined) return 'Comparison failed'
   if (data === undefined) return 'Comparing servers…'
-  return data.agreed ? 'All reachable servers agree' : 'The check found a problem'
+  if (!data.agreed) return 'The check found a problem'
+
+  const isComplete = data.members.every(({ verdict }) => verdict === 'agrees')
+  return isComplete ? 'All reachable servers agree' : 'No difference, but not all were compared'
 }
 
 export function CheckDialog({
