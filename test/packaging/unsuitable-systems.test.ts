@@ -10,7 +10,6 @@ import {
   rmSync,
   writeFileSync,
 } from 'node:fs'
-import { userInfo } from 'node:os'
 import { join } from 'node:path'
 import { transformSync } from 'esbuild'
 import { describe, expect, test, type TestContext } from 'vitest'
@@ -212,10 +211,16 @@ describe('lampfield systemd', () => {
   })
 
   test('does not warn if the user has access', async (t) => {
-    const { home } = install(t)
+    install(t)
     expect((await cli(['systemd', '--user', 'nobody'])).err).toBe('')
+  })
 
+  // In a container, a user ID often has no account, and so no name that a unit could use.
+  const ownName = spawnSync('id', ['-un'], { encoding: 'utf8' })
+  test.runIf(ownName.status === 0)('does not warn the owner of a private directory', async (t) => {
+    const { home } = install(t)
     chmodSync(home, 0o700)
-    expect((await cli(['systemd', '--user', userInfo().username])).err).toBe('')
+
+    expect((await cli(['systemd', '--user', ownName.stdout.trim()])).err).toBe('')
   })
 })
