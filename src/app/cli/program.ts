@@ -10,6 +10,7 @@ import { invalidArgument, LampfieldError, messageOf } from '../../engine/model/e
 import { CommandError } from '../user-io/command-error.ts'
 import { explainAndWatchCommands } from './commands/explain-and-watch.ts'
 import { command, commonFlags, type CommandContext, type Command } from './command.ts'
+import { backupCommand } from './commands/backup.ts'
 import { complete, completionScripts, isShellSafe } from './commands/completion.ts'
 import { configCommands } from './commands/config.ts'
 import { AsteriskStyleConsole } from './commands/console.ts'
@@ -97,6 +98,7 @@ export const commands: readonly Command[] = sortForHelp([
   ...nodeQueryCommands,
   ...configCommands,
   ...installationCommands,
+  backupCommand,
   command({
     usage: 'console [line]',
     summary: 'Open an Asterisk-style console (also -rx)',

@@ -105,16 +105,18 @@ const importOldestExport = example('backup.md', 'db import /var').replace(
   () => '"$(ls -tr /var/backups/lampfield-values-* | head -1)"',
 )
 
+const backUp = example('backup.md', 'lampfield backup "')
+const restore = example('backup.md', '-xzf /var/backups/lampfield.tar.gz')
+
 describe("the manual's page on backup", () => {
   test.runIf(hasPrerequisites('root', 'ip', 'unshare', 'mount', 'tar'))(
-    'restores servers from a backup that stops no node, except for states set by hand',
+    'restores servers from a backup that stops no node',
     async (t) => {
       const machines = new Lan(t, 2).hosts.map((host) => new Machine(t, host))
       const [pbx1, pbx2] = toTuple(2, machines)
       const runOnBoth = (script: string): Promise<string[]> =>
         Promise.all(machines.map((machine) => machine.run(script)))
       const loseDisk = 'systemctl stop lampfield; rm -r /etc/lampfield/* /var/lib/lampfield/*'
-      const restore = example('backup.md', '-xzf /var/backups/lampfield-config.tar.gz')
       const listStates = 'lampfield devices --json; lampfield mailboxes --json'
       const saved = { 'cidname/100': 'Ann', 'desk/1': '007' }
 
@@ -124,10 +126,11 @@ lampfield set Custom:door INUSE; lampfield mwi set 100 2
 lampfield keygen /var/lib/lampfield/.lampfield.key`)
       await pbx1.untilValuesAre(saved)
 
+      const states = await pbx2.run(listStates)
       const pids = await runOnBoth('cat /var/pid')
-      await pbx1.run("touch -d '40 days ago' /var/backups/lampfield-values-old.csv")
+      await pbx1.run("touch -d '40 days ago' /var/backups/lampfield{-values-old.csv,.tar.gz.~1~}")
       await pbx1.run(example('backup.md', 'db export'))
-      await runOnBoth(example('backup.md', '-czf /var/backups/lampfield-config.tar.gz'))
+      await runOnBoth(backUp)
       expect(await runOnBoth('cat /var/pid')).toEqual(pids)
       expect(await pbx1.run('stat -c %a /var/backups/*')).toBe('600\n600\n')
 
@@ -137,10 +140,15 @@ lampfield keygen /var/lib/lampfield/.lampfield.key`)
       expect(await pbx2.run(printSecrets)).toBe(secrets)
       await pbx2.untilValuesAre(saved)
       expect(await pbx2.run('lampfield mwi get 100')).toBe('2 new, 0 old\n')
-      expect(await pbx2.run(listStates)).not.toContain('Custom:door')
+      expect(await pbx1.run('lampfield get Custom:door')).toBe('INUSE\n')
 
       await runOnBoth(loseDisk)
       await runOnBoth(restore)
+      await pbx1.untilValuesAre(saved)
+      expect(await pbx1.run(listStates)).toBe(states)
+
+      await runOnBoth('systemctl stop lampfield; rm -r /var/lib/lampfield')
+      await runOnBoth('systemctl start lampfield')
       await pbx1.untilValuesAre({})
       // An export of the empty cluster must not replace the good one.
       await pbx1.run(example('backup.md', 'db export'))
@@ -151,14 +159,12 @@ lampfield keygen /var/lib/lampfield/.lampfield.key`)
   )
 
   test.runIf(hasPrerequisites('root', 'ip', 'unshare', 'mount', 'tar'))(
-    'has working steps for the archive of the data directory, and for new hardware',
+    'has working steps for changes since the backup, and for new hardware',
     async (t) => {
       const machines = new Lan(t, 3).hosts.map((host) => new Machine(t, host))
       const [pbx1, pbx2, spare] = toTuple(3, machines)
       const runOnBoth = (script: string): Promise<unknown> =>
         Promise.all([pbx1, pbx2].map((machine) => machine.run(script)))
-      const backUp = example('backup.md', '-czf /var/backups/lampfield.tar.gz')
-      const restore = example('backup.md', '-xzf /var/backups/lampfield.tar.gz')
       await startCluster(pbx1, pbx2)
       await pbx1.run('lampfield db put desk 1 007')
       await pbx2.run(
@@ -208,7 +214,7 @@ lampfield keygen /var/lib/lampfield/.lampfield.key`)
       )
       await pbx1.untilValuesAre(saved)
 
-      await pbx2.run(backUp.replace('systemctl start', 'systemctl disable'))
+      await pbx2.run(`systemctl stop lampfield\n${backUp}`)
       await spare.run(
         `systemctl start lampfield; cp ${pbx2.path('var/backups/lampfield.tar.gz')} /var/backups\n${restore}`,
       )

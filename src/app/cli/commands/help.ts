@@ -16,7 +16,7 @@ const commandsByHeading: Readonly<Record<string, readonly string[]>> = {
   ],
   'Device states (BLF):': ['devices', 'get', 'set', 'unset', 'where', 'hints'],
   'Mailboxes (MWI) and shared values:': ['mailboxes', 'mwi', 'db'],
-  'Set up a server:': ['start', 'asterisk', 'config', 'settings', 'systemd'],
+  'Set up a server:': ['start', 'asterisk', 'config', 'settings', 'systemd', 'backup'],
   'Add and remove servers:': ['invite', 'join', 'keygen', 'forget'],
 }
 

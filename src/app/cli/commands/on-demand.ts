@@ -7,6 +7,7 @@
  * the start of all commands.
  */
 export { findUnwritableSettings, formatPjsipConf } from '../../../pbx/bridge/link/pjsip-conf.ts'
+export { copyDataDirectory } from '../../../engine/storage/live-copy.ts'
 export { findStartErrors } from '../../daemon/start-checks.ts'
 export { formatCsv } from '../import/csv.ts'
 export { formatFamilyCaseHint, readImportFile } from '../import/import-file.ts'

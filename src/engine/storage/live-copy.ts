@@ -1,0 +1,70 @@
+/**
+ * Copies a data directory while its node may be running. The copy is what a crash would have left,
+ * so a node opens it like any other data directory.
+ *
+ * LevelDB only appends to its files, except when it compacts them. A compaction adds and deletes
+ * files, and records that in the manifest. A copy is therefore sound if neither the names of the
+ * store's files nor the size of its manifest changed meanwhile, and is otherwise repeated.
+ */
+import { cp, lchown, lstat, mkdir, readdir, realpath, rm, stat } from 'node:fs/promises'
+import { basename, dirname, join } from 'node:path'
+import { LampfieldError } from '../model/error.ts'
+import { fallbackIfMissing } from './errors.ts'
+import { storeDirectoriesIn } from './offline.ts'
+
+/** Enough to outlast the compactions of a large import. */
+const maxAttempts = 100
+
+/** Copies the data directory to `target`, which must not exist. A failure leaves no partial copy. */
+export async function copyDataDirectory(dataDirectory: string, target: string): Promise<void> {
+  const source = await realpath(dataDirectory)
+  await mkdir(dirname(target), { recursive: true })
+
+  for (let attempt = 1; attempt <= maxAttempts; attempt += 1) {
+    await mkdir(target, { mode: 0o700 })
+    let isSound = false
+    try {
+      isSound = await attemptCopy(source, target).catch(fallbackIfMissing(false))
+    } finally {
+      if (!isSound) await rm(target, { recursive: true })
+    }
+    if (isSound) return
+  }
+
+  const message = `${dataDirectory} kept changing while it was copied: try again later`
+  throw new LampfieldError('data-directory-unusable', message)
+}
+
+/** Returns whether the copy is sound. Rejects with `ENOENT` if the node has just deleted a file. */
+async function attemptCopy(source: string, target: string): Promise<boolean> {
+  const copiedPaths: string[] = []
+  const filter = async (path: string, copiedPath: string): Promise<boolean> => {
+    // The lock and the control socket belong to the running process.
+    if (basename(path) === 'LOCK' || (await lstat(path)).isSocket()) return false
+    copiedPaths.push(copiedPath)
+    return true
+  }
+
+  const layoutBefore = await readStoreLayout(source)
+  await cp(source, target, { recursive: true, verbatimSymlinks: true, filter })
+  if ((await readStoreLayout(source)) !== layoutBefore) return false
+
+  if (process.getuid?.() === 0) {
+    // The top directory comes last, so that its new owner cannot replace a path meanwhile.
+    const { uid, gid } = await stat(source)
+    for (const path of copiedPaths.toReversed()) await lchown(path, uid, gid)
+  }
+  return true
+}
+
+/** Returns a string that every compaction changes. */
+async function readStoreLayout(dataDirectory: string): Promise<string> {
+  const lines: string[] = []
+  for (const store of storeDirectoriesIn(dataDirectory)) {
+    for (const file of (await readdir(store)).sort()) {
+      const isManifest = file.startsWith('MANIFEST-')
+      lines.push(isManifest ? `${file} ${(await stat(join(store, file))).size}` : file)
+    }
+  }
+  return lines.join('\n')
+}

@@ -1,0 +1,95 @@
+import { chownSync, existsSync, mkdtempSync, readdirSync, statSync } from 'node:fs'
+import { cp } from 'node:fs/promises'
+import { join } from 'node:path'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { openLevelStorage } from '../../../src/engine/storage/level-storage.ts'
+import { cli } from '../../support/cli.ts'
+import { makeTempDirectory } from '../../support/machine.ts'
+
+vi.mock('node:fs/promises', async (importOriginal) => {
+  const original = await importOriginal<typeof import('node:fs/promises')>()
+  return { ...original, cp: vi.fn(original.cp) }
+})
+
+const directory = makeTempDirectory()
+const log = { debug() {}, info() {}, warn() {}, error() {} }
+
+async function openDataDirectory() {
+  const parent = mkdtempSync(join(directory, 'server-'))
+  const dataDirectory = join(parent, 'data')
+  const storage = await openLevelStorage(join(dataDirectory, 'store'), log)
+  onTestFinished(() => storage.close())
+  await storage.read()
+
+  const backUp = (name: string) => cli(['backup', join(parent, name), '--data-dir', dataDirectory])
+  return { parent, dataDirectory, storage, backUp }
+}
+
+describe('lampfield backup', () => {
+  test('is sound if the store is compacted during the copy', async () => {
+    const { parent, dataDirectory, storage, backUp } = await openDataDirectory()
+    const store = join(dataDirectory, 'store')
+    await storage.write('before', 'saved')
+
+    // The directory is listed before the compaction, and the manifest is read after it.
+    vi.mocked(cp).mockImplementationOnce(async (source, target, options) => {
+      await cp(source, target, options)
+      const listedFiles = readdirSync(store)
+      // LevelDB moves its log into a table once the log has 4 MB.
+      await storage.write('large', 'x'.repeat(5_000_000))
+      await storage.write('during', 'saved')
+      await expect
+        .poll(() => listedFiles.every((file) => existsSync(join(store, file))))
+        .toBe(false)
+
+      const manifest = listedFiles.find((file) => file.startsWith('MANIFEST-'))!
+      await cp(join(store, manifest), join(parent, 'copy/store', manifest))
+    })
+    expect(await backUp('copy')).toMatchObject({ code: 0, err: '' })
+
+    const copy = await openLevelStorage(join(parent, 'copy/store'), log)
+    onTestFinished(() => copy.close())
+    expect([...(await copy.read()).keys()]).toEqual(['before', 'during', 'large'])
+    expect(copy.loss).toBeUndefined()
+  })
+
+  test.runIf(process.getuid?.() === 0)(
+    'makes a private copy for the user of the node',
+    async () => {
+      const { parent, dataDirectory, backUp } = await openDataDirectory()
+      chownSync(dataDirectory, 4001, 4002)
+
+      await backUp('copy')
+
+      expect(statSync(join(parent, 'copy'))).toMatchObject({ uid: 4001, gid: 4002, mode: 0o40700 })
+      expect(statSync(join(parent, 'copy/store/CURRENT'))).toMatchObject({ uid: 4001, gid: 4002 })
+    },
+  )
+
+  test('overwrites nothing', async () => {
+    const { dataDirectory, backUp } = await openDataDirectory()
+
+    expect(await backUp('data')).toMatchObject({ code: 1, err: expect.stringContaining('exists') })
+    expect(readdirSync(dataDirectory)).toEqual(['store'])
+  })
+
+  test('leaves no partial copy', async () => {
+    const { dataDirectory, backUp } = await openDataDirectory()
+
+    expect(await backUp('data/copy')).toMatchObject({
+      code: 1,
+      err: expect.stringContaining('no backup was made'),
+    })
+    expect(readdirSync(dataDirectory)).toEqual(['store'])
+  })
+
+  test('refuses a directory that has no data, instead of making an empty backup', async () => {
+    const target = join(directory, 'copy')
+
+    expect(await cli(['backup', target, '--data-dir', directory])).toMatchObject({
+      code: 1,
+      err: expect.stringContaining("no node's data"),
+    })
+    expect(existsSync(target)).toBe(false)
+  })
+})
