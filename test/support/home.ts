@@ -12,6 +12,8 @@ import { defaultKeyFileName, readDefaultKeys } from '../../src/engine/network/de
 export const bareEnv = (): NodeJS.ProcessEnv => ({
   PATH: process.env['PATH'],
   HOME: process.env['HOME'],
+  // `.ci/run` sets this, which saves a third of the CPU time of a daemon's start.
+  NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'],
 })
 
 /** Returns the path of the run's default key, for an earlier release that does not look there. */

@@ -6,6 +6,7 @@ import { once } from 'node:events'
 import { setTimeout } from 'node:timers/promises'
 import { runInThisContext } from 'node:vm'
 import { createNode, type Node, type NodeEvents, type NodeOptions } from '../../src/index.ts'
+import './save-compile-cache.ts'
 
 /** The first argument of each function that a test runs in the child process. */
 export interface ProcessContext {

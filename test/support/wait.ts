@@ -2,9 +2,9 @@ export const sleep = (ms: number): Promise<void> =>
   new Promise((resolve) => setTimeout(resolve, ms))
 
 /**
- * Polls until the condition holds, and throws after `limitMs`. The delay between polls is twice the
- * duration of the last one (at most 500 ms), so that an expensive condition, such as one that
- * spawns a process, leaves most of the CPU to the system under test.
+ * Polls until the condition holds, and throws after `limitMs`. The delay between polls is four
+ * times the duration of the last one (at most 500 ms), so that an expensive condition, such as one
+ * that spawns a process, leaves most of the CPU to the system under test.
  */
 export async function until(
   condition: () => boolean | Promise<boolean>,
@@ -15,7 +15,7 @@ export async function until(
     if (performance.now() > endMs) {
       throw new Error(`this did not come true within ${limitMs / 1000} s: ${String(condition)}`)
     }
-    await sleep(Math.min(500, 10 + 2 * (performance.now() - startMs)))
+    await sleep(Math.min(500, 10 + 4 * (performance.now() - startMs)))
   }
 }
 

@@ -3,6 +3,7 @@ import { systemClock } from '../../../src/engine/clock.ts'
 import { silentLog } from '../../../src/engine/log.ts'
 import { createIdentity } from '../../../src/engine/network/identity.ts'
 import { Libp2pNetwork } from '../../../src/engine/network/libp2p-network.ts'
+import '../save-compile-cache.ts'
 import { callDriver, Driver, type DriverMethod, type NetworkEvent } from './driver.ts'
 
 export interface Call {

@@ -209,7 +209,12 @@ export class PbxServer {
   }
 }
 
-const env = { PATH: '/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin', HOME: '/root' }
+const env = {
+  PATH: '/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin',
+  HOME: '/root',
+  // All servers share the compiled code, because they run the same commands many times.
+  NODE_COMPILE_CACHE: '/srv/node_modules/.cache/node',
+}
 
 /**
  * Starts one server per template on a shared LAN. Asterisk is started unless `startsAsterisk` is
