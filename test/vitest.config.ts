@@ -19,14 +19,16 @@ const fullLevelOnly = isFullLevel
   : [
       'test/engine/membership/large-clusters.slow.test.ts',
       'bench/tests/bench.system.test.ts',
-      'test/pbx/asterisk/{dialplan,freepbx,migration,repetitions,returning-servers,sites}.system.test.ts',
+      'test/pbx/asterisk/{dialplan,freepbx,migration,repetitions,returning-servers,sites,spares}.system.test.ts',
       'test/packaging/{build,containers,mirror,upgrade}.system.test.ts',
+      'test/app/daemon/age.system.test.ts',
+      'test/app/web-ui/stream-limit.system.test.ts',
       'test/compat/public-interface.system.test.ts',
     ]
 
 /**
  * The slow files that compute for long in virtual time. They run after the other slow files, each
- * in a process of its own with a large heap and a low priority.
+ * in a process of its own with a low priority.
  */
 const longSimulations = [
   'test/simulation/{engine,everyday}.slow.test.ts',
@@ -54,6 +56,8 @@ const firstFiles = [
   /test\/pbx\/.*\.system/,
   /wan-links\.system/,
   /rolling-upgrade\.system/,
+  /(readme|asterisk-setup|examples|workers|faults|contract)\.system/,
+  /(demo|servers|cloud|failover|identity|isolated-server)\.system/,
 ]
 
 class Sequencer extends BaseSequencer {
@@ -113,6 +117,7 @@ const config: ViteUserConfig = defineConfig({
           name: 'slow',
           include: [slow],
           exclude: [...longSimulations, ...fullLevelOnly],
+          execArgv: largeHeap,
           isolate: false,
         },
       },
@@ -140,6 +145,10 @@ const config: ViteUserConfig = defineConfig({
           globalSetup: join(import.meta.dirname, 'support/build-web-ui.ts'),
           sequence: { groupOrder: 2 },
           hookTimeout: 1_200_000,
+          // The gate's small tests mostly wait. At their full size, three would starve each other.
+          maxWorkers: isFullLevel ? 2 : 3,
+          // Many polls run a command, and would otherwise keep a core busy.
+          expect: { poll: { interval: 150 } },
         },
       },
     ],

@@ -39,6 +39,7 @@ import { LampfieldError } from '../../src/engine/model/error.ts'
 import { parseHint } from '../../src/pbx/states/hint.ts'
 import { parseMailbox } from '../../src/pbx/states/mailbox.ts'
 import { cli } from '../support/cli.ts'
+import { sizeAtLevel } from '../support/level.ts'
 import { makeTempDirectory } from '../support/machine.ts'
 import { damagedSample, fc, arbitraryBytes } from '../support/properties.ts'
 import { NodeWithApi } from '../support/served-node.ts'
@@ -251,7 +252,7 @@ const fuzzMs = 1000 * Number(process.env['FUZZ_SECONDS'] ?? 0)
 const runOptions =
   fuzzMs > 0
     ? { numRuns: Infinity, interruptAfterTimeLimit: fuzzMs / Object.keys(parsers).length }
-    : { numRuns: 300 }
+    : { numRuns: sizeAtLevel({ gate: 100, full: 300 }) }
 
 describe('arbitrary or damaged input causes no unexpected error', () => {
   test.for(Object.entries(parsers))(

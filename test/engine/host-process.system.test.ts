@@ -93,7 +93,7 @@ describe('no error escapes into the application', () => {
    */
   type FaultInjector = (work: () => Promise<void>) => Promise<void>
 
-  test('when the process has no file descriptor for six seconds', async (t) => {
+  fullTest('when the process has no file descriptor for six seconds', async (t) => {
     if (!hasPrerequisites('prlimit')) t.skip()
     const { pid, expectSurvives } = await startPair(t)
     const limit = (count: number): void =>

@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { chromium, type Page } from 'playwright-core'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { bundle } from '../support/bundle.ts'
-import { fullDescribe } from '../support/full-level.ts'
+import { fullDescribe, fullTest } from '../support/full-level.ts'
 import { hasPrerequisites, makeTempDirectory } from '../support/machine.ts'
 import { createHosts, Lan } from '../support/lan.ts'
 import { filesIn, readTable, root } from '../support/manual-pages.ts'
@@ -156,7 +156,7 @@ describe('the examples on three servers', () => {
     await b.expectCleanStop('SIGTERM')
   })
 
-  test('cron runs its job on one server, with failover', async (context) => {
+  fullTest('cron runs its job on one server, with failover', async (context) => {
     const servers = await startThreeProcesses(context, 'cron')
     const reportTimesOf = ({ output }: ExampleProcess): number[] =>
       [...output.matchAll(/report at (\d+)/g)].map(([, time]) => Number(time))

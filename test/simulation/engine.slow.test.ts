@@ -7,6 +7,7 @@ import type { HistoryOptions } from './generators/settings.ts'
 import { simulateSites } from './generators/sites.ts'
 import { simulateTopology } from './generators/topologies/history.ts'
 import { seedsOf, withRepeatCommand, type Seeds } from './seeds.ts'
+import { fullDescribe } from '../support/full-level.ts'
 
 interface Suite extends Seeds {
   /** The flags with which `npm run simulate` runs the same histories. */
@@ -23,15 +24,15 @@ const mixed = { isMixed: true }
 const suites: Suite[] = [
   { flags: '--servers 8', simulate: simulateOneNetwork, gate: 1, full: 30, regressions: [57, 122, 557, 968, 1_030_014] },
   { flags: '--servers 2', simulate: simulateOneNetwork, options: { size: 2 }, gate: 4, full: 10 },
-  { flags: '--servers 3', simulate: simulateOneNetwork, options: { size: 3 }, gate: 4, full: 15, regressions: [32, 48, 290, 730_178] },
+  { flags: '--servers 3', simulate: simulateOneNetwork, options: { size: 3 }, gate: 2, full: 15, regressions: [32, 48, 290, 730_178] },
   { flags: '--servers 30', simulate: simulateOneNetwork, options: { size: 30 }, gate: 0, full: 2 },
   { flags: '--sites', simulate: simulateSites, gate: 1, full: 6, regressions: [19] },
   { flags: '--topologies', simulate: simulateTopology, gate: 1, full: 30, regressions: [34, 47, 179, 797] },
   { flags: '--topologies --mixed', simulate: simulateTopology, options: mixed, gate: 1, full: 11, regressions: [14] },
-  { flags: '--lasting', simulate: simulateLasting, gate: 6, full: 45, regressions: [119, 800] },
-  { flags: '--lasting --mixed', simulate: simulateLasting, options: mixed, gate: 3, full: 8 },
-  { flags: '--joins', simulate: simulateJoins, gate: 6, full: 32 },
-  { flags: '--joins --mixed', simulate: simulateJoins, options: mixed, gate: 3, full: 12 },
+  { flags: '--lasting', simulate: simulateLasting, gate: 3, full: 45, regressions: [119, 800] },
+  { flags: '--lasting --mixed', simulate: simulateLasting, options: mixed, gate: 1, full: 8 },
+  { flags: '--joins', simulate: simulateJoins, gate: 3, full: 32 },
+  { flags: '--joins --mixed', simulate: simulateJoins, options: mixed, gate: 1, full: 12 },
   { flags: '--scenes', simulate: simulateRareScenarios, gate: 1, full: 5 },
 ]
 
@@ -45,7 +46,7 @@ describe.each(suitesAtLevel)('random histories of the engine with $flags', (suit
   })
 })
 
-describe('the oracle of a LAN', () => {
+fullDescribe('the oracle of a LAN', () => {
   // The long bound outlasts the random steps, so it cannot fail during them.
   test('sees a quarter of the random faults reach a shorter bound than the long one', async () => {
     const deadlines: unknown[] = []

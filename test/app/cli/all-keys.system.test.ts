@@ -29,7 +29,7 @@ async function startDaemon(t: TestContext, ...flags: string[]) {
 }
 
 describe('a node that is still joining', () => {
-  test('exports, replaces and deletes all 50,000 values of the cluster', async (t) => {
+  fullTest('exports, replaces and deletes all 50,000 values of the cluster', async (t) => {
     await using other = createNode({
       mdns: false,
       listen: ['127.0.0.1:0'],

@@ -330,7 +330,7 @@ describe('db import', () => {
     ])
   })
 
-  test.for([sizeAtLevel({ gate: 30_000, full: 100_000 })])(
+  test.for([sizeAtLevel({ gate: 20_000, full: 100_000 })])(
     'replicates %i values, with progress',
     async (count) => {
       const format = (number: number): string => number.toLocaleString('en-US')

@@ -9,6 +9,7 @@ import { promisify } from 'node:util'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { bundle } from '../../support/bundle.ts'
 import { cli } from '../../support/cli.ts'
+import { fullTest } from '../../support/full-level.ts'
 import { Lan } from '../../support/lan.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { example, root } from '../../support/manual-pages.ts'
@@ -158,7 +159,7 @@ lampfield keygen /var/lib/lampfield/.lampfield.key`)
     },
   )
 
-  test.runIf(hasPrerequisites('root', 'ip', 'unshare', 'mount', 'tar'))(
+  fullTest.runIf(hasPrerequisites('root', 'ip', 'unshare', 'mount', 'tar'))(
     'has working steps for changes since the backup, and for new hardware',
     async (t) => {
       const machines = new Lan(t, 3).hosts.map((host) => new Machine(t, host))
@@ -231,7 +232,7 @@ lampfield keygen /var/lib/lampfield/.lampfield.key`)
     },
   )
 
-  test.runIf(hasPrerequisites('root', 'ip', 'unshare', 'mount'))(
+  fullTest.runIf(hasPrerequisites('root', 'ip', 'unshare', 'mount'))(
     'correctly says that deletions reach a new cluster only through a merged data directory',
     async (t) => {
       const machines = new Lan(t, 2).hosts.map((host) => new Machine(t, host))

@@ -5,6 +5,7 @@ import { describe, expect, test } from 'vitest'
 import { bundle } from '../../support/bundle.ts'
 import { cli } from '../../support/cli.ts'
 import { Lan } from '../../support/lan.ts'
+import { atFullLevel } from '../../support/level.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { until } from '../../support/wait.ts'
 import { bareEnv } from '../../support/home.ts'
@@ -29,7 +30,7 @@ function clockAhead(minutes: number): string[] {
 }
 
 describe('lasting values of real daemons', () => {
-  test.runIf(hasPrerequisites('root', 'ip', 'faketime')).for([0, 10])(
+  test.runIf(hasPrerequisites('root', 'ip', 'faketime')).for([...atFullLevel(0), 10])(
     'follow the last write, with a clock that is %i minutes ahead',
     async (minutes, t) => {
       const lan = new Lan(t, 3)

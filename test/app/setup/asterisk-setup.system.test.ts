@@ -2,11 +2,13 @@ import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { createNode } from 'lampfield'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { run as runCli } from '../../../src/app/cli/program.ts'
 import { NodeConf } from '../../../src/app/setup/asterisk/inspect/node-conf.ts'
 import { ScriptedAsterisk } from '../../support/bridge/scripted-asterisk.ts'
 import { cli, startNode, type CliResult, type DaemonProcess } from '../../support/cli.ts'
+import { atFullLevel } from '../../support/level.ts'
 import { freePort, makeTempDirectory } from '../../support/machine.ts'
 import { freepbx } from '../../support/pbx/freepbx.ts'
 import { sipPublicationConfig } from '../../support/pbx/plain-asterisk.ts'
@@ -122,6 +124,11 @@ describe('asterisk setup with a scripted console', () => {
     )
     const before = files()
 
+    // Without another server, each run of the setup would wait 15 s for one.
+    await using other = createNode({ mdns: false, listen: ['127.0.0.1:0'] })
+    await other.start()
+    const nodeFlags = ['--config', pathTo('etc/lampfield.conf'), '--peer', other.addresses()[0]!]
+
     let node: DaemonProcess | undefined
     onTestFinished(async () => void (await node?.stop()))
     /**
@@ -132,9 +139,7 @@ describe('asterisk setup with a scripted console', () => {
       for (const verb of flags.includes('--undo') ? ['stop', 'start'] : ['restart']) {
         await until(() => readFileSync(pathTo('asked'), 'utf8') === `${verb}\n`)
         if (verb !== 'start') await node?.stop()
-        if (verb !== 'stop') {
-          node = await startNode(pathTo('data'), ['--config', pathTo('etc/lampfield.conf')])
-        }
+        if (verb !== 'stop') node = await startNode(pathTo('data'), nodeFlags)
         writeFileSync(pathTo('asked'), '')
       }
       return result
@@ -606,16 +611,20 @@ outbound-publish=realtime,ps_outbound_publishes\n`,
 
 describe('the note on MWI lamps that flicker', () => {
   test.each([
-    ['13.38.3', false],
     ['16.28.0~dfsg-0+deb11u4', false],
-    ['certified/16.8-cert14', false],
     ['17.0.0', true],
-    ['certified-20.7-cert2', true],
-    ['GIT-master-13c1a7b', true],
+    ...atFullLevel<[string, boolean]>(
+      ['13.38.3', false],
+      ['certified/16.8-cert14', false],
+      ['certified-20.7-cert2', true],
+      ['GIT-master-13c1a7b', true],
+    ),
   ])('for Asterisk %s is printed: %s', async (version, isPrinted) => {
     const { warnings } = await dryRunWith({
       'console/core show settings': `  Version:                     ${version}\n`,
       'etc/voicemail.conf': '[general]\npollmailboxes=yes\n',
+      // Keep the search for a server with the same mailboxes off this machine's network.
+      'etc/lampfield.conf': '[general]\nmdns = no\nlisten = 127.0.0.1:0\n',
     })
 
     expect(warnings).toContain('Asterisk polls its mailboxes')

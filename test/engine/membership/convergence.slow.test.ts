@@ -127,12 +127,14 @@ describe('a partly connected cluster', () => {
     ['a chain of 7', 7, (a, b) => b === a + 1],
     [`a ring of ${ringSize}`, ringSize, (a, b) => b === a + 1 || b - a === ringSize - 1],
     ['a star of 20', 20, (a) => a === 0],
-    ['a tree of 15', 15, (a, b) => a === (b - 1) >> 1],
-    [
-      'two full groups of 12 with one link',
-      24,
-      (a, b) => a < 12 === b < 12 || (a === 5 && b === 17),
-    ],
+    ...atFullLevel<[string, number, (a: number, b: number) => boolean]>(
+      ['a tree of 15', 15, (a, b) => a === (b - 1) >> 1],
+      [
+        'two full groups of 12 with one link',
+        24,
+        (a, b) => a < 12 === b < 12 || (a === 5 && b === 17),
+      ],
+    ),
   ])(
     'converges by anti-entropy alone in %s (invariants 1, 5 and 10)',
     async ([, count, isEdge]) => {
@@ -366,13 +368,15 @@ describe('a WAN link', () => {
   // just misses the end of a 5 s outage, which is the worst case.
   test.for([
     [10_000, 0, 40],
-    [10_000, 0, 170],
     [0, 4000, 40],
-    [5000, 1000, 40],
-    [5000, 1000, 100],
-    [5000, 2000, 40],
-    [5000, 2000, 100],
     [5000, 2000, 400],
+    ...atFullLevel(
+      [10_000, 0, 170],
+      [5000, 1000, 40],
+      [5000, 1000, 100],
+      [5000, 2000, 40],
+      [5000, 2000, 100],
+    ),
   ] as const)(
     'loses no state in an outage of %i ms followed by %i ms of delay, at %i ms (invariant 10)',
     async ([outageMs, delayMs, roundTripMs]) => {

@@ -1,6 +1,7 @@
 /** Checks which stopped servers stay listed. */
 import { describe, expect, test, vi } from 'vitest'
 import { entityIdOf, VirtualServer } from '../../../src/testing/virtual-cluster.ts'
+import { fullTest } from '../../support/full-level.ts'
 import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
 import { waitUntil } from '../../support/virtual-wait.ts'
 
@@ -111,26 +112,32 @@ test('standbys that started earlier do not hide the death of the active server',
   expect(viewer.node.conditions()).toContainEqual(expect.objectContaining({ kind: 'server-dead' }))
 })
 
-test('of the servers that have left, the newest 200 stay listed, beside a dead one', async () => {
-  const cluster = new FaithfulCluster({ seed: 1 })
-  const [first, second, dead] = await addServers(cluster, 3)
-  await cluster.pass(5000)
-  dead.kill()
-  const names = Array.from({ length: 205 }, (_, index) => `job${1000 + index}`)
+fullTest(
+  'of the servers that have left, the newest 200 stay listed, beside a dead one',
+  async () => {
+    const cluster = new FaithfulCluster({ seed: 1 })
+    const [first, second, dead] = await addServers(cluster, 3)
+    await cluster.pass(5000)
+    dead.kill()
+    const names = Array.from({ length: 205 }, (_, index) => `job${1000 + index}`)
 
-  for (const [index, name] of names.entries()) {
-    const job = new VirtualServer(cluster, 'container', { name, entityId: entityIdOf(10 + index) })
-    await job.start()
-    const isKnown = (viewer: VirtualServer): boolean => statusesOf(viewer, name).includes('alive')
-    await waitUntil(cluster, () => isKnown(first) && isKnown(second), 5000, 200)
-    await job.stop()
-  }
-  await cluster.pass(10_000)
+    for (const [index, name] of names.entries()) {
+      const job = new VirtualServer(cluster, 'container', {
+        name,
+        entityId: entityIdOf(10 + index),
+      })
+      await job.start()
+      const isKnown = (viewer: VirtualServer): boolean => statusesOf(viewer, name).includes('alive')
+      await waitUntil(cluster, () => isKnown(first) && isKnown(second), 5000, 200)
+      await job.stop()
+    }
+    await cluster.pass(10_000)
 
-  for (const viewer of [first, second]) {
-    const left = viewer.node.members().filter(({ status }) => status === 'left')
-    expect(left.map(({ name }) => name)).toEqual(names.slice(-200))
-    const missing = viewer.node.conditions().filter(({ kind }) => kind === 'server-dead')
-    expect(missing).toMatchObject([{ server: dead.name }])
-  }
-})
+    for (const viewer of [first, second]) {
+      const left = viewer.node.members().filter(({ status }) => status === 'left')
+      expect(left.map(({ name }) => name)).toEqual(names.slice(-200))
+      const missing = viewer.node.conditions().filter(({ kind }) => kind === 'server-dead')
+      expect(missing).toMatchObject([{ server: dead.name }])
+    }
+  },
+)

@@ -63,7 +63,7 @@ describe('failure detection across sites', () => {
 
   // The three durations put the failure at different points between two syncs with the site behind
   // the saturated link.
-  test.for([32_000, 35_000, 39_000])(
+  test.for([35_000, ...atFullLevel(32_000, 39_000)])(
     'drops a relayed branch within 60 s, when another link has been saturated for %i ms (invariant 5)',
     async (saturatedMs) => {
       const { cluster, branch } = await startSites(1, { roundTripMs: 150, nat: true })

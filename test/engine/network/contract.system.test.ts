@@ -8,13 +8,15 @@ import { hasPrerequisites } from '../../support/machine.ts'
 import { runOnLibp2p } from '../../support/network-contract/real-world.ts'
 import { scenarios } from '../../support/network-contract/scenarios.ts'
 
+/** The gate takes every second of the short scenarios, because each starts several processes. */
+const sample = isFullLevel
+  ? scenarios
+  : scenarios.filter(({ isLong }) => isLong !== true).filter((_, index) => index % 2 === 0)
+
 // The scenarios mostly wait for timeouts.
 vi.setConfig({ maxConcurrency: scenarios.length })
 
 describe.runIf(hasPrerequisites('root', 'ip', 'nft', 'perl')).concurrent('libp2p', () => {
   // Scenarios start in turn, and the later ones wait longest.
-  for (const scenario of scenarios.toReversed()) {
-    if (scenario.isLong === true && !isFullLevel) continue
-    test(scenario.name, (t) => runOnLibp2p(scenario, t))
-  }
+  for (const scenario of sample.toReversed()) test(scenario.name, (t) => runOnLibp2p(scenario, t))
 })

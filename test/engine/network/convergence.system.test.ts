@@ -60,42 +60,47 @@ class FirewalledCluster {
 }
 
 describe('the convergence of real nodes', () => {
-  test('two sites of 7 servers share all states over the one link between them, which comes up last', async (t) => {
-    let isLinkUp = false
-    const cluster = new FirewalledCluster(
-      t,
-      (from, to) => from[0] === to[0] || (isLinkUp && from === 'b0' && to === 'a0'),
-    )
-    const { nodes } = cluster
-    for (const site of ['a', 'b']) {
-      const first = await cluster.start(`${site}0`, nodes.slice(0, 1))
-      for (let number = 1; number < 7; number += 1) await cluster.start(`${site}${number}`, [first])
-    }
-    // All 14 nodes share this process, so their 42 handshakes take minutes on a busy machine.
-    const hasJoinedSite = (node: Node): boolean =>
-      node.stats()['connections'] === 6 && node.list('device_state').length === 7
-    await until(() => nodes.every(hasJoinedSite), 200_000)
-    // Give gossipsub time to fill its mesh with peers from the same site before the link comes up.
-    await sleep(1000)
-    isLinkUp = true
-    await until(() => nodes.every((node) => node.list('device_state').length === 14))
-    await sleep(3000)
+  fullTest(
+    'two sites of 7 servers share all states over the one link between them, which comes up last',
+    async (t) => {
+      let isLinkUp = false
+      const cluster = new FirewalledCluster(
+        t,
+        (from, to) => from[0] === to[0] || (isLinkUp && from === 'b0' && to === 'a0'),
+      )
+      const { nodes } = cluster
+      for (const site of ['a', 'b']) {
+        const first = await cluster.start(`${site}0`, nodes.slice(0, 1))
+        for (let number = 1; number < 7; number += 1) {
+          await cluster.start(`${site}${number}`, [first])
+        }
+      }
+      // All 14 nodes share this process, so their 42 handshakes take minutes on a busy machine.
+      const hasJoinedSite = (node: Node): boolean =>
+        node.stats()['connections'] === 6 && node.list('device_state').length === 7
+      await until(() => nodes.every(hasJoinedSite), 200_000)
+      // Give gossipsub time to fill its mesh with peers from the same site before the link comes up.
+      await sleep(1000)
+      isLinkUp = true
+      await until(() => nodes.every((node) => node.list('device_state').length === 14))
+      await sleep(3000)
 
-    // Changes must cross the link by gossip, rather than each needing a sync request.
-    const seen: unknown[] = []
-    nodes[6]!.addEventListener('change', ({ detail }) => seen.push(detail.after))
-    const states = Array.from({ length: 100 }, (_, index) =>
-      index % 2 === 0 ? 'RINGING' : 'INUSE',
-    )
-    const requestsBefore = nodes[0]!.stats()['questions']!
-    for (const [index, state] of states.entries()) {
-      await nodes[13]!.set('device_state', 'b6', state)
-      await until(() => seen.length > index)
-    }
-    expect(seen).toEqual(states)
-    expect(nodes[0]!.stats()['questions']! - requestsBefore).toBeLessThan(states.length / 2)
-    for (const node of nodes) expect(await node.check()).toMatchObject({ agreed: true })
-  })
+      // Changes must cross the link by gossip, rather than each needing a sync request.
+      const seen: unknown[] = []
+      nodes[6]!.addEventListener('change', ({ detail }) => seen.push(detail.after))
+      const states = Array.from({ length: 100 }, (_, index) =>
+        index % 2 === 0 ? 'RINGING' : 'INUSE',
+      )
+      const requestsBefore = nodes[0]!.stats()['questions']!
+      for (const [index, state] of states.entries()) {
+        await nodes[13]!.set('device_state', 'b6', state)
+        await until(() => seen.length > index)
+      }
+      expect(seen).toEqual(states)
+      expect(nodes[0]!.stats()['questions']! - requestsBefore).toBeLessThan(states.length / 2)
+      for (const node of nodes) expect(await node.check()).toMatchObject({ agreed: true })
+    },
+  )
 
   fullTest(
     'a node whose event loop is blocked for 0.8 s of every 2 drops a leader that has lost power',

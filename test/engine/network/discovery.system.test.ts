@@ -15,6 +15,7 @@ import { bundle, bundleRevision, bundleVariant } from '../../support/bundle.ts'
 import { fullTest } from '../../support/full-level.ts'
 import { sharedKeyFile } from '../../support/home.ts'
 import { ip, Lan, connectByRouter } from '../../support/lan.ts'
+import { atFullLevel } from '../../support/level.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { supportedReleases, revisions, type Release } from '../../support/releases.ts'
 import { toTuple } from '../../support/tuple.ts'
@@ -88,8 +89,10 @@ const nodeCount = Number(process.env['SERVERS'] ?? 30)
 
 describe('mDNS discovery', () => {
   test.for<[finder: Program, found: Program, first: 'finder' | 'found']>([
-    [libp2pMdnsOnly, libp2pMdnsOnly, 'finder'],
-    [libp2pMdnsOnly, libp2pMdnsOnly, 'found'],
+    ...atFullLevel<[Program, Program, 'finder' | 'found']>(
+      [libp2pMdnsOnly, libp2pMdnsOnly, 'finder'],
+      [libp2pMdnsOnly, libp2pMdnsOnly, 'found'],
+    ),
     ...releases.map((release): [Program, Program, 'found'] => [release, libp2pMdnsOnly, 'found']),
     ...releases.map((release): [Program, Program, 'found'] => [libp2pMdnsOnly, release, 'found']),
   ])('%s finds %s, when the %s one starts first', async ([finder, found, first], t) => {

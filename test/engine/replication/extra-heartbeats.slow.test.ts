@@ -2,6 +2,7 @@
 import type { VirtualServer } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
 import { GossipMessage } from '../../../src/engine/feed/messages.ts'
+import { atFullLevel } from '../../support/level.ts'
 import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
 import { waitUntil, waitUntilAllAlive } from '../../support/virtual-wait.ts'
 
@@ -74,20 +75,23 @@ describe('a newcomer in a cluster of more than 25 members', () => {
     expect(takeHeartbeats()).toEqual([2, 4, 8, 16])
   })
 
-  test.for([1, 2, 8])('sends none if one of %i connections keeps closing', async (count) => {
-    const { cluster, others, newcomer, connectUntil, takeHeartbeats } = await startNewcomer(26)
-    await connectUntil(count)
-    takeHeartbeats()
+  test.for([2, ...atFullLevel(1, 8)])(
+    'sends none if one of %i connections keeps closing',
+    async (count) => {
+      const { cluster, others, newcomer, connectUntil, takeHeartbeats } = await startNewcomer(26)
+      await connectUntil(count)
+      takeHeartbeats()
 
-    const onConnect = vi.spyOn(newcomer.network.handlers!, 'onConnect')
-    for (let failures = 1; failures <= 3; failures += 1) {
-      newcomer.network.disconnect(others[0]!.node.peer)
-      await waitUntil(cluster, () => onConnect.mock.calls.length === failures, 30_000)
-      await cluster.pass(500)
-    }
+      const onConnect = vi.spyOn(newcomer.network.handlers!, 'onConnect')
+      for (let failures = 1; failures <= 3; failures += 1) {
+        newcomer.network.disconnect(others[0]!.node.peer)
+        await waitUntil(cluster, () => onConnect.mock.calls.length === failures, 30_000)
+        await cluster.pass(500)
+      }
 
-    expect(takeHeartbeats()).toEqual([])
-  })
+      expect(takeHeartbeats()).toEqual([])
+    },
+  )
 })
 
 test('a node that returns from a freeze accuses nobody in its extra heartbeats', async () => {

@@ -8,6 +8,7 @@ import { defineChannel } from 'lampfield'
 import { entityIdOf, type VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { defaultMaxTombstones } from '../../../src/engine/replication/lasting/lasting-values.ts'
+import { fullTest } from '../../support/full-level.ts'
 import { atFullLevel, roundsAtLevel, sizeAtLevel } from '../../support/level.ts'
 import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
 import { waitUntilAllAlive, waitUntil } from '../../support/virtual-wait.ts'
@@ -97,7 +98,7 @@ const warmUpCount = 5 * deletionsMax
 const incarnationCount = roundsAtLevel(10_000)
 
 describe('memory and disk (invariant 7)', () => {
-  test('release the old segment after a compaction', async () => {
+  fullTest('release the old segment after a compaction', async () => {
     const cluster = new FaithfulCluster({ seed: 1 })
     const [{ node }] = await addServers(cluster, 1)
     async function setDevices(count: number, state: 'INUSE' | 'RINGING'): Promise<void> {
@@ -120,11 +121,11 @@ describe('memory and disk (invariant 7)', () => {
 
   test.for([
     { workload: 'come and go', keyOf: (change: number) => `Call/${change}`, isUnset: true },
-    {
+    ...atFullLevel({
       workload: 'are overwritten',
       keyOf: (change: number) => `PJSIP/${change % 200}`,
       isUnset: false,
-    },
+    }),
   ])(
     'stay flat on a writer and a reader while device states $workload',
     async ({ keyOf, isUnset }) => {
@@ -152,7 +153,7 @@ describe('memory and disk (invariant 7)', () => {
     },
   )
 
-  test('grow by about 300 bytes for each past writer, as the manual says', async () => {
+  fullTest('grow by about 300 bytes for each past writer, as the manual says', async () => {
     const writerCount = 50_000
     const cluster = new FaithfulCluster({ seed: 1 })
     const [server] = await addServers(cluster, 1, { channels: [db] })

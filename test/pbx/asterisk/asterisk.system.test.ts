@@ -14,6 +14,7 @@
  * | NOT_INUSE   | INVALID, or nothing    | NOT_INUSE      | yes             |
  */
 import { beforeAll, describe, expect, test } from 'vitest'
+import { fullTest } from '../../support/full-level.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { toTuple } from '../../support/tuple.ts'
 import { sleep, until } from '../../support/wait.ts'
@@ -62,9 +63,11 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('three servers with
       3,
       await startPbxServers(lifetime, [plainAsterisk, plainAsterisk, plainAsterisk]),
     )
-    for (const server of [a, b, c]) {
+    // Set up two servers at once, because one alone would wait 15 s for another.
+    const setUp = async (server: PbxServer): Promise<void> =>
       expect(await server.run('lampfield asterisk setup --yes')).toContain('Asterisk is connected')
-    }
+    await Promise.all([a, b].map(setUp))
+    await setUp(c)
     await untilAllAgree()
   })
 
@@ -129,7 +132,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('three servers with
     await untilAllShow('Custom:lamp', 'RINGINUSE')
   })
 
-  test('a planned restart changes no lamp, however slow the machine is', async (t) => {
+  fullTest('a planned restart changes no lamp, however slow the machine is', async (t) => {
     await a.run(`sed -i '1a [ "$1" = start ] && sleep 6' /usr/local/bin/lampfield`)
     t.onTestFinished(async () => void (await a.run('sed -i 2d /usr/local/bin/lampfield')))
     const restart = async (): Promise<void> => {

@@ -4,7 +4,7 @@
  */
 import { execFileSync } from 'node:child_process'
 import { beforeAll, describe, expect, test, type TestContext } from 'vitest'
-import { fullDescribe } from '../../support/full-level.ts'
+import { fullDescribe, fullTest } from '../../support/full-level.ts'
 import { createHosts } from '../../support/lan.ts'
 import { sizeAtLevel } from '../../support/level.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
@@ -135,41 +135,44 @@ describe.runIf(hasPrerequisites('root', 'ip', 'nft', 'mmdebstrap'))('a real Aste
     expect(await catchUps()).toBe(1)
   })
 
-  test('causes repairs in series of three while reports get lost, and none afterwards', async (t) => {
-    await Promise.all(Array.from({ length: 100 }, (_, lamp) => setInAsterisk(`${lamp}`, 'INUSE')))
-    await untilNodeShows('99', 'INUSE')
-    const repairs = await watchLog('were lost')
-    const warnings = await watchLog('keep getting lost')
+  fullTest(
+    'causes repairs in series of three while reports get lost, and none afterwards',
+    async (t) => {
+      await Promise.all(Array.from({ length: 100 }, (_, lamp) => setInAsterisk(`${lamp}`, 'INUSE')))
+      await untilNodeShows('99', 'INUSE')
+      const repairs = await watchLog('were lost')
+      const warnings = await watchLog('keep getting lost')
 
-    // Refuse the first report, and then every 50th.
-    const allow = refuseReports(t, 'numgen inc mod 50 0')
-    await setInAsterisk('0', 'NOT_INUSE')
-    await setInAsterisk('1', 'NOT_INUSE')
-    await until(async () => (await warnings()) > 0)
-    await sleep(sizeAtLevel({ gate: 500, full: 20_000 }))
+      // Refuse the first report, and then every 50th.
+      const allow = refuseReports(t, 'numgen inc mod 50 0')
+      await setInAsterisk('0', 'NOT_INUSE')
+      await setInAsterisk('1', 'NOT_INUSE')
+      await until(async () => (await warnings()) > 0)
+      await sleep(20_000)
 
-    // The next report reveals any loss that is still unnoticed.
-    allow()
-    await setInAsterisk('2', 'NOT_INUSE')
-    await untilNodeShows('2', 'NOT_INUSE')
+      // The next report reveals any loss that is still unnoticed.
+      allow()
+      await setInAsterisk('2', 'NOT_INUSE')
+      await untilNodeShows('2', 'NOT_INUSE')
 
-    // Wait for longer than the pause between two series.
-    const isQuiet = async (): Promise<boolean> => {
-      const before = await repairs()
-      await sleep(6000)
-      return (await repairs()) === before
-    }
-    await until(isQuiet)
+      // Wait for longer than the pause between two series.
+      const isQuiet = async (): Promise<boolean> => {
+        const before = await repairs()
+        await sleep(6000)
+        return (await repairs()) === before
+      }
+      await until(isQuiet)
 
-    // Only the last series, which the end of the loss cuts short, has no warning.
-    const lastSeries = (await repairs()) - 3 * (await warnings())
-    expect(lastSeries).toBeOneOf([0, 1, 2, 3])
-    for (const lamp of ['0', '1']) {
-      expect(await server.run(`lampfield get Custom:${lamp}`)).toBe('NOT_INUSE')
-    }
-  })
+      // Only the last series, which the end of the loss cuts short, has no warning.
+      const lastSeries = (await repairs()) - 3 * (await warnings())
+      expect(lastSeries).toBeOneOf([0, 1, 2, 3])
+      for (const lamp of ['0', '1']) {
+        expect(await server.run(`lampfield get Custom:${lamp}`)).toBe('NOT_INUSE')
+      }
+    },
+  )
 
-  describe('whose publications have a short lifetime', () => {
+  fullDescribe('whose publications have a short lifetime', () => {
     /** Keeps the link of devices busy for a number of lifetimes. */
     async function makeCalls(lifetimes: number): Promise<void> {
       for (let second = 0; second < lifetimes * lifetimeSeconds; second += 1) {
@@ -182,7 +185,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'nft', 'mmdebstrap'))('a real Aste
 
     test('causes no catch-up while one link or both are idle', async () => {
       const catchUps = await watchCatchUps()
-      const lifetimes = sizeAtLevel({ gate: 3, full: 10 })
+      const lifetimes = 10
 
       await makeCalls(lifetimes)
       await sleep(1000 * lifetimes * lifetimeSeconds)

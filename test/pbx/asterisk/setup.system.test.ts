@@ -153,18 +153,18 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
       'Asterisk on the port of the node',
       { 'pjsip.conf': transport('udp', '0.0.0.0:5070') + phones },
     ],
-    [
-      'TCP only, and modules that are switched off',
-      {
-        'pjsip.conf': transport('tcp', '0.0.0.0', 'tcp') + phones,
-        'modules.conf': modules(
-          'autoload=yes',
-          'noload => res_pjsip_publish_asterisk.so',
-          'noload=res_pjsip_outbound_publish.so',
-        ),
-      },
-    ],
     ...atFullLevel<[string, Files]>(
+      [
+        'TCP only, and modules that are switched off',
+        {
+          'pjsip.conf': transport('tcp', '0.0.0.0', 'tcp') + phones,
+          'modules.conf': modules(
+            'autoload=yes',
+            'noload => res_pjsip_publish_asterisk.so',
+            'noload=res_pjsip_outbound_publish.so',
+          ),
+        },
+      ],
       [
         'a database, and a password',
         {
@@ -228,23 +228,26 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
     },
   )
 
-  test('changes nothing if pjsip.conf would not reproduce the running configuration', async () => {
-    await resetServer({})
-    await writeFiles({ 'pjsip.conf': `${udp}${phones}[101]\ntype=endpoint\n` })
-    await expectSetupRefuses(
-      /\[101\] is defined at \/etc\/asterisk\/pjsip.conf:8 and at \/etc\/asterisk\/pjsip.conf:9/,
-    )
-    await writeFiles({ 'pjsip.conf': `${udp}${phones}#include branch.conf\n` })
-    await expectSetupRefuses(/pjsip.conf:9 includes branch.conf, which does not exist/)
-    await writeFiles({ 'pjsip.conf': udp + phones.replace('[101]', ';[101]') })
-    await expectSetupRefuses(/Asterisk runs with the endpoint 101, which/)
-    await writeFiles({ 'pjsip.conf': `${udp}${phones}direct_madia=no\n` })
-    const files = await snapshotFiles()
-    expect(await runWithExitCode('lampfield asterisk setup --yes')).toMatch(
-      /has restored all files[^]*gone after a restart[^]*direct_madia[^]*exit 1$/,
-    )
-    expect(await snapshotFiles()).toBe(files)
-  })
+  fullTest(
+    'changes nothing if pjsip.conf would not reproduce the running configuration',
+    async () => {
+      await resetServer({})
+      await writeFiles({ 'pjsip.conf': `${udp}${phones}[101]\ntype=endpoint\n` })
+      await expectSetupRefuses(
+        /\[101\] is defined at \/etc\/asterisk\/pjsip.conf:8 and at \/etc\/asterisk\/pjsip.conf:9/,
+      )
+      await writeFiles({ 'pjsip.conf': `${udp}${phones}#include branch.conf\n` })
+      await expectSetupRefuses(/pjsip.conf:9 includes branch.conf, which does not exist/)
+      await writeFiles({ 'pjsip.conf': udp + phones.replace('[101]', ';[101]') })
+      await expectSetupRefuses(/Asterisk runs with the endpoint 101, which/)
+      await writeFiles({ 'pjsip.conf': `${udp}${phones}direct_madia=no\n` })
+      const files = await snapshotFiles()
+      expect(await runWithExitCode('lampfield asterisk setup --yes')).toMatch(
+        /has restored all files[^]*gone after a restart[^]*direct_madia[^]*exit 1$/,
+      )
+      expect(await snapshotFiles()).toBe(files)
+    },
+  )
 
   fullTest(
     'finds an invalid option although the console truncates endpoint and log names',
@@ -284,7 +287,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
     await expectStatesReplicate()
   })
 
-  test('asks for confirmation only on its first run', async () => {
+  fullTest('asks for confirmation only on its first run', async () => {
     await resetServer({
       'pjsip.conf': transport('udp', '10.77.0.1') + phones,
       'voicemail.conf': '[general]\npollmailboxes=yes\n',

@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest'
 import type { VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
 import { startSitePair } from '../../support/bridge/site-pair.ts'
 import type { VirtualSite } from '../../support/bridge/virtual-site.ts'
+import { fullTest } from '../../support/full-level.ts'
 
 async function passWithCalls(
   cluster: VirtualCluster,
@@ -43,22 +44,25 @@ describe('a link of mailboxes beside a busy link of devices', () => {
     expect(a.asterisk.refreshes).toEqual({ 'asterisk-devicestate': 0, 'asterisk-mwi': 0 })
   })
 
-  test('is asked half as often each time, down to once an hour, if its publication is removed', async () => {
-    const [cluster, a] = await startSitePair()
-    a.asterisk.kill()
-    a.asterisk.publications = ['asterisk-devicestate']
-    await a.asterisk.start()
-    const requestTimes: number[] = []
-    a.onDebug = (line) => {
-      if (line.includes('asterisk-mwi is catching up')) requestTimes.push(cluster.clock.now())
-    }
+  fullTest(
+    'is asked half as often each time, down to once an hour, if its publication is removed',
+    async () => {
+      const [cluster, a] = await startSitePair()
+      a.asterisk.kill()
+      a.asterisk.publications = ['asterisk-devicestate']
+      await a.asterisk.start()
+      const requestTimes: number[] = []
+      a.onDebug = (line) => {
+        if (line.includes('asterisk-mwi is catching up')) requestTimes.push(cluster.clock.now())
+      }
 
-    await cluster.pass(200 * 60_000)
+      await cluster.pass(200 * 60_000)
 
-    const waits = requestTimes.slice(1).map((time, index) => time - requestTimes[index]!)
-    expect(waits.map((ms) => Math.round(ms / 60_000))).toEqual([5, 10, 20, 40, 60, 60])
-    expect(a.bridge!.status().problems).toEqual([])
-  })
+      const waits = requestTimes.slice(1).map((time, index) => time - requestTimes[index]!)
+      expect(waits.map((ms) => Math.round(ms / 60_000))).toEqual([5, 10, 20, 40, 60, 60])
+      expect(a.bridge!.status().problems).toEqual([])
+    },
+  )
 })
 
 describe('after a failure of the firewall, a voicemail arrives within the normal deadline', () => {

@@ -13,6 +13,7 @@ import {
   type Dot,
   type Version,
 } from '../../../../src/engine/model/crdt/version.ts'
+import { sizeAtLevel } from '../../../support/level.ts'
 import { fc, type ValueOf } from '../../../support/properties.ts'
 
 const keys = ['a', 'b', 'c', 'd']
@@ -199,7 +200,7 @@ function afterAnyHistory(
     }
     check(...replicas)
   })
-  fc.assert(property, { numRuns: 300 })
+  fc.assert(property, { numRuns: sizeAtLevel({ gate: 100, full: 300 }) })
 }
 
 function expectCommutative({ state: a }: Replica, { state: b }: Replica): void {
