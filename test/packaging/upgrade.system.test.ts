@@ -131,13 +131,16 @@ async function addToken(system: DebianSystem): Promise<void> {
       example('upgrade.md', 'http_token_file = token'),
   )
 
+  const clearToken = example('upgrade.md', 'Set(CURLOPT(userpwd)=)').trim()
   expect(refusal).toContain(example('upgrade.md', 'CURLOPT').trim())
+  expect(refusal).toContain(clearToken)
 
   const [generate, copy, ...requireToken] = commands
   const dialplan = `[lookup]
 exten => s,1,NoOp()
 ${/ same => .*\)/.exec(refusal)![0]}
- same => n,Set(GLOBAL(found)=\${CURL(http://127.0.0.1:8090/db/desk/104)})`
+ same => n,Set(GLOBAL(found)=\${CURL(http://127.0.0.1:8090/db/desk/104)})
+ ${clearToken}`
   await system.run(`set -e; ${generate}; ${copy}
     echo '${dialplan}' >/etc/asterisk/lookup.conf; asterisk -rx 'dialplan reload'
     lampfield db put desk 104 Ann`)

@@ -17,6 +17,9 @@ const names = ['pbx-berlin', 'köln.example.com']
 const desks = ['+4930123', '5002']
 const token = 'Xq3+/c29tZSB0b2tlbiBpbiBiYXNlNjQ='
 
+/** Logs the credentials that a later `CURL()` in the call would send to any host. */
+const logCredentialsAtHangup = `[phones](+)\nexten => h,1,NoOp(credentials: \${CURLOPT(userpwd)})\n`
+
 const officeTemplate = (own: number, other: number): PbxTemplate => ({
   ...plainAsterisk,
   files: {
@@ -27,7 +30,8 @@ const officeTemplate = (own: number, other: number): PbxTemplate => ({
       `[desk]\ntype = identify\nendpoint = ${desks[own]}\nmatch = 127.0.0.9\n` +
       endpoint(names[other]!, 'desks', `sip:10.77.0.${other + 1}`) +
       `[trunk]\ntype = identify\nendpoint = ${names[other]}\nmatch = 10.77.0.${other + 1}\n[global]\ntype = global\nendpoint_identifier_order = ip,username\n`,
-    'extensions.conf': example('values.md', '[desks]').replace('pbx1', names[own]!),
+    'extensions.conf':
+      example('values.md', '[desks]').replace('pbx1', names[own]!) + logCredentialsAtHangup,
   },
 })
 
@@ -87,6 +91,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('shared values on t
     await b.console('dialplan reload')
     const log = await b.run('cat /var/log/asterisk/verbose.log')
     expect(log).toContain('Executing [s@curl:2]')
+    expect(log).toContain('"credentials: "')
     expect(log).not.toContain(token)
   })
 
