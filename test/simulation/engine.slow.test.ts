@@ -27,7 +27,7 @@ const suites: Suite[] = [
   { flags: '--servers 3', simulate: simulateOneNetwork, options: { size: 3 }, gate: 2, full: 15, regressions: [32, 48, 290, 730_178] },
   { flags: '--servers 30', simulate: simulateOneNetwork, options: { size: 30 }, gate: 0, full: 2 },
   { flags: '--sites', simulate: simulateSites, gate: 1, full: 6, regressions: [19] },
-  { flags: '--topologies', simulate: simulateTopology, gate: 1, full: 30, regressions: [34, 47, 179, 797] },
+  { flags: '--topologies', simulate: simulateTopology, gate: 0, full: 30, regressions: [34, 47, 179, 797] },
   { flags: '--topologies --mixed', simulate: simulateTopology, options: mixed, gate: 1, full: 11, regressions: [14] },
   { flags: '--lasting', simulate: simulateLasting, gate: 3, full: 45, regressions: [119, 800] },
   { flags: '--lasting --mixed', simulate: simulateLasting, options: mixed, gate: 1, full: 8 },

@@ -1,5 +1,6 @@
 import type { LineOptions, VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { fullTest } from '../../support/full-level.ts'
 import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
 
 async function startSites(options: LineOptions) {
@@ -35,7 +36,7 @@ async function importValues({ cluster, node }: VirtualServer, values: readonly [
 }
 
 describe('a bulk write over a WAN link', () => {
-  test('sends 50,000 values compressed at 2 Mbit/s, and delays no lamp by 1 s', async () => {
+  fullTest('sends 50,000 values compressed at 2 Mbit/s, and delays no lamp by 1 s', async () => {
     const { cluster, wanLink, office, branch } = await startSites({
       kbitPerSecond: 2000,
       nat: true,
