@@ -1,5 +1,6 @@
 /**
- * Runs the script with which the Debian package decides whether it may replace a node of 1.7.
+ * Runs the script with which the Debian package decides whether it may replace a node of 1.7, and
+ * today's `invite` beside such a node, which npm leaves running.
  * `packaging/upgrade.system.test.ts` follows the printed steps on real servers.
  */
 import { spawn, spawnSync } from 'node:child_process'
@@ -7,6 +8,7 @@ import { mkdtempSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { bundleRevision } from '../support/bundle.ts'
+import { cli } from '../support/cli.ts'
 import { bareEnv } from '../support/home.ts'
 import { freePort, hasPrerequisites, makeTempDirectory } from '../support/machine.ts'
 import { root } from '../support/manual-pages.ts'
@@ -14,8 +16,8 @@ import { revisions } from '../support/releases.ts'
 
 const directory = makeTempDirectory()
 
-/** Starts a lone node of 1.7 with these settings, and tries to upgrade it. */
-async function tryUpgrade(t: TestContext, settings: string) {
+/** Starts a lone node of 1.7 with these settings, and returns the environment of its commands. */
+async function startEarlierNode(t: TestContext, settings: string) {
   const server = mkdtempSync(join(directory, 'server-'))
   const program = join(server, 'lampfield')
   const script = `exec '${process.execPath}' '${await bundleRevision(revisions['1.7'])}' "$@"`
@@ -30,7 +32,11 @@ async function tryUpgrade(t: TestContext, settings: string) {
   const node = spawn(program, ['start'], { env, stdio: 'ignore' })
   t.onTestFinished(() => void node.kill('SIGKILL'))
   await expect.poll(() => spawnSync(program, ['members'], { env }).status).toBe(0)
+  return env
+}
 
+async function tryUpgrade(t: TestContext, settings: string) {
+  const env = await startEarlierNode(t, settings)
   const args = [join(root, 'src/packaging/preinst'), 'upgrade', '1.7.0']
   return spawnSync('sh', args, { env, encoding: 'utf8' })
 }
@@ -48,5 +54,17 @@ describe.runIf(process.platform === 'linux' && hasPrerequisites('dpkg'))('the pa
 
     expect(status).toBe(1)
     expect(stderr.match(/(?<=lampfield\.conf:)\d+/g)).toEqual(['5', '6', '7', '9'])
+  })
+})
+
+describe.runIf(process.platform === 'linux')('invite', () => {
+  test('asks for a restart of a node that has no key', async (t) => {
+    const env = await startEarlierNode(t, '')
+
+    expect(await cli(['invite', '--config', env.LAMPFIELD_CONFIG])).toMatchObject({
+      code: 1,
+      out: '',
+      err: expect.stringContaining('still runs Lampfield 1.7.0, and has no cluster key. Restart'),
+    })
   })
 })

@@ -6,6 +6,7 @@ import {
   readdirSync,
   readFileSync,
   statSync,
+  symlinkSync,
   writeFileSync,
 } from 'node:fs'
 import { join } from 'node:path'
@@ -68,6 +69,12 @@ describe('the default key', () => {
 
     await expect(startNode()).rejects.toThrow('it is not a key file')
     expect(readFileSync(keyFile, 'utf8')).toBe('abc')
+  })
+
+  test.skipIf(process.platform === 'win32')('is not generated behind a broken link', async () => {
+    symlinkSync('unmounted/key', useHome())
+
+    await expect(startNode()).rejects.toThrow('a link to unmounted/key, which does not exist')
   })
 
   test('is in the data directory if there is no home, and stays there', async () => {
