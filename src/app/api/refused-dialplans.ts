@@ -9,10 +9,14 @@ import type { Symptom } from '../../engine/model/condition.ts'
 /** A dialplan that has been removed never succeeds, so its refusal is forgotten after this time. */
 const forgetAfterMs = 3_600_000
 
+/** Anyone can send requests without a token, so only this many kinds are tracked. */
+const maxKinds = 20
+
 export class RefusedDialplans {
   /**
-   * The time of the latest refusal for each kind of request, such as `GET /where`. The kinds are
-   * tracked separately, so that a dialplan that works does not hide one that fails.
+   * The time of the latest refusal for each kind of request, such as `GET /where` or
+   * `GET /db/desk`. The kinds are tracked separately, so that a dialplan that works does not hide one
+   * that fails.
    */
   readonly #refusedAt = new Map<string, number>()
 
@@ -20,11 +24,14 @@ export class RefusedDialplans {
 
   record({ headers, method, url = '' }: IncomingMessage, outcome: 'allowed' | 'refused'): void {
     const isFromAsterisk = headers['user-agent']?.startsWith('asterisk-libcurl-agent') === true
-    const route = /^\/(where|db|api)\b/.exec(url)?.[0]
+    const route = /^\/(db\/[\w-]{1,40}|(where|db|api)\b)/.exec(url)?.[0]
     if (!isFromAsterisk || route === undefined) return
 
-    if (outcome === 'refused') this.#refusedAt.set(`${method} ${route}`, this.clock.now())
-    else this.#refusedAt.delete(`${method} ${route}`)
+    const kind = `${method} ${route}`
+    this.#refusedAt.delete(kind)
+    if (outcome === 'refused') this.#refusedAt.set(kind, this.clock.now())
+    if (this.#refusedAt.size > maxKinds)
+      this.#refusedAt.delete(this.#refusedAt.keys().next().value!)
   }
 
   *symptoms(): Generator<Symptom> {

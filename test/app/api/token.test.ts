@@ -89,9 +89,18 @@ describe('a refused dialplan', () => {
     await expect.poll(alarm).toBeUndefined()
   })
 
+  test('is not hidden by a lookup in another family that succeeds', async () => {
+    await statusOf('/db/blacklist/5550101', undefined, asterisk)
+    await statusOf('/db/cidname/5550101', readToken(), asterisk)
+    await expect.poll(alarm).toContain('(GET /db/blacklist)')
+
+    await statusOf('/db/blacklist/5550102', readToken(), asterisk)
+    await expect.poll(alarm).toBeUndefined()
+  })
+
   test('is forgotten after an hour', async () => {
     await statusOf('/db/desk/104', 'wrong', asterisk)
-    await expect.poll(alarm).toContain('(GET /db)')
+    await expect.poll(alarm).toContain('(GET /db/desk)')
 
     skippedMs += 3_600_000
     await expect.poll(alarm).toBeUndefined()
