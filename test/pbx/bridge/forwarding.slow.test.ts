@@ -94,3 +94,22 @@ describe('a new forwarding target that the node discovers late', () => {
     },
   )
 })
+
+describe('a forwarding target that a crash of Asterisk removes from AstDB', () => {
+  test('is written again, even if the node stalls before it notices the crash', async () => {
+    const [cluster, a, b] = await startPair()
+    a.asterisk.setSwitch('forwarding', '105', '202')
+    await cluster.pass(100)
+    expect(b.asterisk.database.get('CF/105')).toBe('202')
+
+    b.asterisk.kill()
+    await cluster.pass(2000)
+    cluster.hub.pause(b.server.name)
+    await cluster.pass(3500)
+    cluster.hub.resume(b.server.name)
+    await b.asterisk.start()
+    await cluster.pass(20_000)
+
+    expect([a, b].map(({ asterisk }) => asterisk.database.get('CF/105'))).toEqual(['202', '202'])
+  })
+})

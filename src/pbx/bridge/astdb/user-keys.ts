@@ -284,16 +284,25 @@ export class UserKeyReconciler {
    * Asterisk has flushed the new value to disk, because a crash could bring them back.
    */
   #recordObservedValue(key: string, value: string): void {
-    const { cluster, ledger, link, clock } = this.options
+    const { ledger } = this.options
     const { observed: previous = offValue, unsaved: previousUnsaved } = ledger.get(key)
     const unsaved =
       previous === value ? previousUnsaved : [...new Set(previousUnsaved).add(previous)]
     ledger.update(key, { observed: value, unacknowledged: [], unsaved })
-    if (unsaved === undefined) return
+    if (unsaved !== undefined) this.#forgetWhenFlushed(key, unsaved)
+  }
 
+  /**
+   * The wait starts again if Asterisk was silent or this process stalled, because Asterisk may then
+   * have crashed without the link having noticed it yet.
+   */
+  #forgetWhenFlushed(key: string, unsaved: readonly string[]): void {
+    const { cluster, ledger, link, clock } = this.options
+    const since = clock.now()
     clock.after(astDbFlushDelayMs, () => {
-      const isSaved = link.isInStep && ledger.get(key).unsaved === unsaved
-      if (isSaved && !cluster.isClosed) ledger.update(key, { unsaved: undefined })
+      if (!link.isInStep || cluster.isClosed || ledger.get(key).unsaved !== unsaved) return
+      if (link.wasResponsiveSince(since)) ledger.update(key, { unsaved: undefined })
+      else this.#forgetWhenFlushed(key, unsaved)
     })
   }
 

@@ -125,6 +125,7 @@ export class Link {
   #controlPublication: Publication
   #cancelRetry: Cancel | undefined
   #lastPublishProbeAt = Number.NEGATIVE_INFINITY
+  #lastUnresponsiveAt = Number.NEGATIVE_INFINITY
 
   /**
    * The ID that the node currently puts in its markers. The ID changes at both ends of a catch-up,
@@ -154,6 +155,11 @@ export class Link {
 
   get isInStep(): boolean {
     return this.#state === 'in step'
+  }
+
+  /** Whether Asterisk has kept answering since this time, and this process has not stalled. */
+  wasResponsiveSince(time: number): boolean {
+    return this.#lastUnresponsiveAt < time
   }
 
   // The methods below move the link from one state to another.
@@ -431,6 +437,7 @@ export class Link {
 
   /** Called periodically. Gives up waiting for a marker that Asterisk appears to have dropped. */
   onTick(asterisk: { readonly isResponsive: boolean }): void {
+    if (!asterisk.isResponsive) this.#lastUnresponsiveAt = this.options.clock.now()
     if (this.#pendingMarker === undefined) return
     this.#pendingMarker.onTick(asterisk)
     if (this.#pendingMarker.isLost && !this.#controlPublication.isBusy) this.#completeMarker('lost')
