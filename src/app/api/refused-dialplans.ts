@@ -30,8 +30,9 @@ export class RefusedDialplans {
     const kind = `${method} ${route}`
     this.#refusedAt.delete(kind)
     if (outcome === 'refused') this.#refusedAt.set(kind, this.clock.now())
-    if (this.#refusedAt.size > maxKinds)
-      this.#refusedAt.delete(this.#refusedAt.keys().next().value!)
+
+    const [oldest] = this.#refusedAt.keys()
+    if (this.#refusedAt.size > maxKinds) this.#refusedAt.delete(oldest!)
   }
 
   *symptoms(): Generator<Symptom> {
