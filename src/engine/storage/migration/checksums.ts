@@ -21,7 +21,7 @@ export function decodeWithOldRecords(records: Iterable<RawRecord>): MigratedCont
 
   const content = decodeStoreContent(current)
   for (const [name, value] of old) content.values.set(name, value)
-  // Those releases do not update the total either, so it cannot reveal a lost record.
+  // Such a store has no valid total checksum, so the loss of a record cannot be detected.
   const isIncomplete = content.isIncomplete && old.size === 0
   return { ...content, isIncomplete, outdated: [...old.keys()] }
 }
