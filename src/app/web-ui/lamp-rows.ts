@@ -113,7 +113,15 @@ function toSearchable(tile: Tile, live: LiveCluster): Searchable {
 
   const { name, number, devices } = tile.person
   for (const { kind, text, shortText = text } of tile.notes) labels.push(kind, text, shortText)
-  return { names: [name, number, ...devices.filter(isPhone)], labels, devices, server, state }
+
+  // A person is also found under each server that reaches one of her phones.
+  const names = [name, number]
+  for (const phone of devices.filter(isPhone)) {
+    const { value, by } = live.states.lampStateOf(phone)!
+    names.push(phone)
+    if (value !== 'UNAVAILABLE') names.push(live.nameOf(by))
+  }
+  return { names, labels, devices, server, state }
 }
 
 export function layOutRows(

@@ -55,6 +55,23 @@ describe.runIf(hasPrerequisites('chromium'))('the web UI', () => {
     await expect.poll(() => textsOf(earlyPage, '#field > h3')).toEqual(['pbx2 1'])
   })
 
+  test('finds a person under each server that reaches one of her phones', async () => {
+    await using pbx1 = await NodeWithApi.start('pbx1')
+    await using pbx2 = await NodeWithApi.start('pbx2', [pbx1])
+    for (const [number, name, stateOnPbx2] of [
+      [101, 'Ann', 'NOT_INUSE'],
+      [102, 'Bo', 'UNAVAILABLE'],
+    ] as const) {
+      await pbx1.node.set('shared_db', `cidname/${number}`, name)
+      await pbx1.node.set('device_state', `PJSIP/${number}`, 'INUSE')
+      await pbx2.node.set('device_state', `PJSIP/99${number}`, stateOnPbx2)
+    }
+    await pbx2.node.settled()
+
+    const page = await openPage(`${pbx1.loginUrl}/?group=person&search=pbx2`)
+    await expect.poll(() => textsOf(page, '.lamp .name')).toEqual(['Ann'])
+  })
+
   test('keeps the people of a stopped server, and lists only the turns of a switch', async () => {
     const options = { latestDevices: ['Custom:night'] }
     await using pbx2 = await NodeWithApi.start('pbx2', [], {}, options)
