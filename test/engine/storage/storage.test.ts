@@ -262,6 +262,39 @@ describe('the store', () => {
     ])
   })
 
+  test.skipIf(process.platform === 'win32')(
+    'is intact if it was restored from a backup before the node stopped',
+    async () => {
+      const store = join(directory, 'store')
+      const first = await start()
+      await first.set('device_state', 'Custom:door', 'INUSE')
+      await first.stop()
+      renameSync(store, `${store}.backup`)
+
+      const second = await start()
+      rmSync(store, { recursive: true })
+      renameSync(`${store}.backup`, store)
+      await second.stop()
+
+      const third = await start()
+      expect(third.get('device_state', 'Custom:door')).toBe('INUSE')
+      expect(third.members()[0]!.alarms).toEqual([])
+    },
+  )
+
+  test.skipIf(process.platform === 'win32')(
+    'is new if it was emptied before the node stopped',
+    async () => {
+      const store = join(directory, 'store')
+      const first = await start()
+      await first.set('device_state', 'Custom:door', 'INUSE')
+      for (const file of readdirSync(store)) unlinkSync(join(store, file))
+      await first.stop()
+
+      expect((await start()).list('device_state')).toEqual([])
+    },
+  )
+
   test('completes queued writes when it is closed', async () => {
     const storage = await openLevelStorage(join(directory, 'store'), silentLog)
     const first = storage.write('first', 1)
