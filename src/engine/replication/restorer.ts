@@ -2,7 +2,7 @@
  * Restores this server's own entries from the store when a node starts, and removes the entries
  * whose lifetime ended while the node was down.
  */
-import { isLasting, type AnyChannel } from '../model/channel.ts'
+import { isLasting, isPersistent, type AnyChannel } from '../model/channel.ts'
 import type { Settings } from '../options.ts'
 import { ignoreWriteError, type NodeStore, type PersistedEntry } from '../storage/node-store.ts'
 import type { DotGenerator } from './lasting/dot-generator.ts'
@@ -22,12 +22,15 @@ export class Restorer {
 
   /**
    * Republishes the entries that this server persisted before it restarted, with their original
-   * timestamps and write metadata.
+   * timestamps and write metadata. Skips a key that is no longer persistent, because no later write
+   * or deletion has updated its record.
    */
   restore(): void {
     const { settings, store } = this.deps
     for (const { channel, publish } of settings.channels.values()) {
       for (const persisted of store.claimEntries(channel.name)) {
+        if (!isPersistent(channel, persisted.key)) continue
+
         if (!publish) this.#restoreUnpublished(channel, persisted)
         else if (isLasting(channel, persisted.key)) this.#restoreLasting(channel, persisted)
         else this.#restoreNonLasting(channel, persisted)

@@ -141,11 +141,12 @@ export class LastingValues {
 
   // Methods for starting and stopping
 
-  /** Loads the registers and their causal context from the store. */
+  /** Loads the causal context, and the registers of the keys that are still persistent. */
   restore(): void {
     const { states, store } = this.deps
     for (const [channel, registers] of this.#registers) {
-      if (!states.has(channel)) continue
+      const state = states.get(channel)
+      if (state === undefined) continue
       this.#deadlines.restore(channel)
       for (const range of store.claimDotRanges(channel)) Array.from(registers.supersedeRange(range))
       // Restoring the causal context has queued each of its ranges to be persisted. Discard that
@@ -153,6 +154,8 @@ export class LastingValues {
       registers.drainRangeMerges()
 
       for (const [key, persisted] of store.claimVersions(channel)) {
+        if (!isPersistent(state.channel, key)) continue
+
         // The monotonic deadline of a value with a TTL restarts at a full TTL from now, unless
         // `StoredDeadlines` knows an earlier one. The downtime cannot be subtracted, because only
         // the wall clock could measure it, and that clock may be wrong.
