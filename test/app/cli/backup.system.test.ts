@@ -1,4 +1,12 @@
-import { chownSync, existsSync, mkdtempSync, readdirSync, statSync } from 'node:fs'
+import {
+  chownSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  statSync,
+  symlinkSync,
+} from 'node:fs'
 import { cp } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
@@ -73,14 +81,39 @@ describe('lampfield backup', () => {
     expect(readdirSync(dataDirectory)).toEqual(['store'])
   })
 
-  test('leaves no partial copy', async () => {
-    const { dataDirectory, backUp } = await openDataDirectory()
+  test.each(['data/copy', 'data/backups/copy', 'link/copy'])(
+    'refuses %s, which is inside the data directory',
+    async (name) => {
+      const { parent, dataDirectory, backUp } = await openDataDirectory()
+      symlinkSync(dataDirectory, join(parent, 'link'))
 
-    expect(await backUp('data/copy')).toMatchObject({
-      code: 1,
-      err: expect.stringContaining('no backup was made'),
+      expect(await backUp(name)).toMatchObject({
+        code: 1,
+        err: expect.stringContaining(`give a path outside ${dataDirectory}`),
+      })
+      expect(readdirSync(dataDirectory)).toEqual(['store'])
+    },
+  )
+
+  test('accepts a directory whose name begins with that of the data directory', async () => {
+    const { parent, backUp } = await openDataDirectory()
+    mkdirSync(join(parent, 'data-backups'))
+
+    expect(await backUp('data-backups/copy')).toMatchObject({ code: 0, err: '' })
+  })
+
+  test('leaves no partial copy', async () => {
+    const { parent, backUp } = await openDataDirectory()
+    vi.mocked(cp).mockImplementationOnce(async (source, target, options) => {
+      await cp(source, target, options)
+      throw new Error('no space left on device')
     })
-    expect(readdirSync(dataDirectory)).toEqual(['store'])
+
+    expect(await backUp('copy')).toMatchObject({
+      code: 1,
+      err: expect.stringContaining('no backup was made: no space left'),
+    })
+    expect(readdirSync(parent)).toEqual(['data'])
   })
 
   test('refuses a directory that has no data, instead of making an empty backup', async () => {

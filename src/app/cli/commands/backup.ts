@@ -1,6 +1,6 @@
 /** The command `backup`, which copies the data directory without stopping the node. */
-import { existsSync } from 'node:fs'
-import { join } from 'node:path'
+import { existsSync, realpathSync } from 'node:fs'
+import { dirname, join, sep } from 'node:path'
 import { messageOf } from '../../../engine/model/error.ts'
 import { readDataDirectory } from '../../daemon/configuration/configuration.ts'
 import { CommandError } from '../../user-io/command-error.ts'
@@ -24,6 +24,11 @@ export const backupCommand: Command = command({
     if (existsSync(target)) {
       throw new CommandError(`${target} exists, and is never overwritten: give another name`)
     }
+    if (isInside(target, dataDirectory)) {
+      throw new CommandError(
+        `${target} is inside the data directory: give a path outside ${dataDirectory}`,
+      )
+    }
 
     const { copyDataDirectory } = await import('./on-demand.ts')
     await copyDataDirectory(dataDirectory, target).catch((cause: unknown) => {
@@ -31,3 +36,11 @@ export const backupCommand: Command = command({
     })
   },
 })
+
+/** Returns whether a path, which need not exist, is below a directory. Follows symbolic links. */
+function isInside(path: string, directory: string): boolean {
+  if (existsSync(path)) return (realpathSync(path) + sep).startsWith(realpathSync(directory) + sep)
+
+  const parent = dirname(path)
+  return parent !== path && isInside(parent, directory)
+}
