@@ -81,6 +81,26 @@ describe('shared values over HTTP', () => {
     expect(await getValue(key)).toBe('')
   })
 
+  test('keep their expiry if a script sends back what it has read, unless it adds ttlMs', async () => {
+    const url = `${served.url}/api/v1/db/booking/1`
+    const read = async () => (await (await fetchWithToken(url)).json()) as { expiresAt: number }
+    const sendBack = async (changes: object) =>
+      fetchWithToken(url, {
+        method: 'PUT',
+        headers: { 'content-type': 'application/json' },
+        body: JSON.stringify({ ...(await read()), ...changes }),
+      })
+    const hoursLeft = async () => ((await read()).expiresAt - Date.now()) / 3_600_000
+    await served.client.putValue('booking/1', 'Ann', 3_600_000)
+
+    expect((await sendBack({ value: 'Bo' })).status).toBe(204)
+    expect(await hoursLeft()).toBeCloseTo(1, 1)
+
+    expect((await sendBack({ ttlMs: 7_200_000 })).status).toBe(204)
+    expect(await hoursLeft()).toBeCloseTo(2, 1)
+    await served.client.deleteValue('booking/1')
+  })
+
   test('expire after ttlMs, as states do', async () => {
     const { client, node } = served
     const observedValues: unknown[] = []

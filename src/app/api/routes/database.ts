@@ -33,9 +33,11 @@ async function putValue(
       `the family ${family} holds users' call forwarding settings: set them in Asterisk`,
     )
   }
-  if (expiresAt === undefined) return node.set(channel, key, value, { ttlMs })
+  // A script that renews a value sends both, if it adds `ttlMs` to the object that it has read.
+  if (expiresAt === undefined || ttlMs !== undefined) {
+    return node.set(channel, key, value, { ttlMs })
+  }
 
-  if (ttlMs !== undefined) throw invalidArgument('give either ttlMs or expiresAt')
   const remainingMs = Math.ceil(expiresAt - Date.now())
   if (remainingMs <= 0) {
     throw invalidArgument('the expiry time has passed: give a later one, or none')
