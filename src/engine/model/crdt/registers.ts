@@ -213,6 +213,10 @@ export class Registers {
 
   #supersedeLoser(loser: Version, winner: Version): void {
     if (loser.kind === 'deletion' || isSameWrite(loser, winner)) return
+    // A node on which the key is not lasting writes it without dots. The hashes that replace them are
+    // not consecutive, so each of its writes would add a range to the causal context for good.
+    if (loser.writer === unknownWriter && winner.writer === unknownWriter) return
+
     this.#addToCausalContext({ writer: loser.writer, first: loser.serial, last: loser.serial })
   }
 

@@ -16,6 +16,7 @@ import { deepCopy, valueErrorMessage } from '../../model/value.ts'
 import {
   createExpiryTombstone,
   matchesEntry,
+  unknownWriter,
   createVersion,
   type ValueVersion,
   type Version,
@@ -328,8 +329,24 @@ export class LastingValues {
     ownEntry = this.#ownFeed.get(key.channel, key.key),
   ): void {
     if (this.#isStopped) return
+    this.#supersedeLosingOwnEntry(key, ownEntry)
     this.#persistVersions(key, ownEntry)
     this.#updateClusterState(key, changedBy)
+  }
+
+  /**
+   * Supersedes this node's entry for a key, if the entry has no dot and has lost to a newer version.
+   * The registers omit that if the newer version has no dot either. But this node keeps publishing
+   * its entry, which would come back once the key has been deleted and the tombstone discarded.
+   */
+  #supersedeLosingOwnEntry(key: ChannelKey, entry: WrittenEntry | undefined): void {
+    if (entry === undefined || entry.metadata !== undefined || entry.value === null) return
+    if (entry.time >= (this.#versionsOf(key)[0]?.time ?? Number.NEGATIVE_INFINITY)) return
+
+    const { serial } = this.#createVersion(key.key, this.#ownFeed.entity, entry, { isLoose: true })
+    Array.from(
+      this.supersedeRange(key.channel, { writer: unknownWriter, first: serial, last: serial }),
+    )
   }
 
   /**
