@@ -18,6 +18,7 @@ const maxAttempts = 100
 /** Copies the data directory to `target`, which must not exist. A failure leaves no partial copy. */
 export async function copyDataDirectory(dataDirectory: string, target: string): Promise<void> {
   const source = await realpath(dataDirectory)
+  await assertStoresAreNotLinks(source)
   await mkdir(dirname(target), { recursive: true })
 
   for (let attempt = 1; attempt <= maxAttempts; attempt += 1) {
@@ -33,6 +34,16 @@ export async function copyDataDirectory(dataDirectory: string, target: string): 
 
   const message = `${dataDirectory} kept changing while it was copied: try again later`
   throw new LampfieldError('data-directory-unusable', message)
+}
+
+/** Links are not followed, because the node's user could make root copy any file with one. */
+async function assertStoresAreNotLinks(dataDirectory: string): Promise<void> {
+  for (const store of storeDirectoriesIn(dataDirectory)) {
+    if (!(await lstat(store)).isSymbolicLink()) continue
+
+    const message = `${store} is a symbolic link, so the copy would lack its data: stop the node, and replace the link with the directory`
+    throw new LampfieldError('data-directory-unusable', message)
+  }
 }
 
 /** Returns whether the copy is sound. Rejects with `ENOENT` if the node has just deleted a file. */

@@ -4,6 +4,7 @@ import {
   mkdirSync,
   mkdtempSync,
   readdirSync,
+  renameSync,
   statSync,
   symlinkSync,
 } from 'node:fs'
@@ -100,6 +101,18 @@ describe('lampfield backup', () => {
     mkdirSync(join(parent, 'data-backups'))
 
     expect(await backUp('data-backups/copy')).toMatchObject({ code: 0, err: '' })
+  })
+
+  test('refuses a store that is a symbolic link, instead of copying only the link', async () => {
+    const { parent, dataDirectory, backUp } = await openDataDirectory()
+    renameSync(join(dataDirectory, 'store'), join(parent, 'other-disk'))
+    symlinkSync(join(parent, 'other-disk'), join(dataDirectory, 'store'))
+
+    expect(await backUp('copy')).toMatchObject({
+      code: 1,
+      err: expect.stringContaining('store is a symbolic link'),
+    })
+    expect(existsSync(join(parent, 'copy'))).toBe(false)
   })
 
   test('leaves no partial copy', async () => {
