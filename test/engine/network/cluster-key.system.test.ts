@@ -1,10 +1,11 @@
 /** Tests who gets in with the default settings, on hosts that each have a home directory. */
 import { execFile, spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
-import { chmodSync, chownSync, mkdtempSync, readdirSync } from 'node:fs'
+import { chmodSync, chownSync, mkdtempSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { describe, test, type TestContext } from 'vitest'
+import { generateKeyFile } from '../../../src/engine/model/key-file.ts'
 import { bundle } from '../../support/bundle.ts'
 import { bareEnv } from '../../support/home.ts'
 import { Lan } from '../../support/lan.ts'
@@ -96,6 +97,21 @@ describe
       bob.spawn(program, 'start')
 
       await t.expect.poll(() => bob.run('get', 'Custom:lamp')).toBe('INUSE')
+    })
+
+    test('a key that a start with sudo has left is not replaced by another', async (t) => {
+      const [ann] = createUsers(t)
+      const keyFile = join(ann.home, '.lampfield.key')
+      writeFileSync(keyFile, generateKeyFile(), { mode: 0o600 })
+
+      const [code] = await once(ann.spawn(program, 'start'), 'close')
+      t.expect(code).not.toBe(0)
+      t.expect(ann.output).toContain(`sudo chown "$USER" ${keyFile}`)
+
+      chownSync(keyFile, nobody, nobody)
+      ann.spawn(program, 'start')
+      await t.expect.poll(() => ann.run('status')).toContain('joined')
+      t.expect(readdirSync(join(ann.home, 'data'))).not.toContain('.lampfield.key')
     })
 
     test('programs that start at once get one key, and warn of another account', async (t) => {
