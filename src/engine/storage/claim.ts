@@ -10,14 +10,13 @@
  * among the process's descriptors. This works across threads and across copies of this library. A
  * crash leaves no stale claim.
  */
-import { closeSync, fstatSync, openSync, readdirSync, statSync } from 'node:fs'
+import { closeSync, fstatSync, openSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { storeInUseError, isDiskFull } from './errors.ts'
 
 const descriptorDirectory = '/dev/fd'
 
 export class StoreClaim {
-  readonly #file: string
   /**
    * Descriptor of the CLAIM file. Undefined after `release`, or if the disk was too full to create
    * the file.
@@ -29,22 +28,13 @@ export class StoreClaim {
    * already using it.
    */
   constructor(directory: string) {
-    this.#file = join(directory, 'CLAIM')
     try {
-      this.#descriptor = openSync(this.#file, 'a')
+      this.#descriptor = openSync(join(directory, 'CLAIM'), 'a')
       if (isOpenTwice(this.#descriptor)) throw storeInUseError(directory)
     } catch (error) {
       this.release()
       if (!isDiskFull(error)) throw error
     }
-  }
-
-  /** Whether the directory has been moved, emptied or replaced since it was claimed. */
-  get isLost(): boolean {
-    if (this.#descriptor === undefined) return false
-
-    const file = statSync(this.#file, { bigint: true, throwIfNoEntry: false })
-    return file?.ino !== fstatSync(this.#descriptor, { bigint: true }).ino
   }
 
   release(): void {

@@ -76,6 +76,15 @@ export async function recordCleanClose(directory: string): Promise<void> {
   await writeFormatFile(directory, { closedWith: await readManifestName(directory) })
 }
 
+/**
+ * Returns a string that changes if the files of an open store are replaced or overwritten. LevelDB
+ * itself writes the file CURRENT only when it opens a store.
+ */
+export async function readOpeningStamp(directory: string): Promise<string> {
+  const { ino, ctimeNs } = await stat(join(directory, 'CURRENT'), { bigint: true })
+  return `${ino} ${ctimeNs}`
+}
+
 export async function writeFormatFile(
   directory: string,
   fields: Pick<FormatInfo, 'closedWith'> = {},

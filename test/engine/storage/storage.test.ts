@@ -262,18 +262,18 @@ describe('the store', () => {
     ])
   })
 
-  test.skipIf(process.platform === 'win32')(
-    'is intact if it was restored from a backup before the node stopped',
-    async () => {
+  test.skipIf(process.platform === 'win32').each(['in place of', 'over'])(
+    'is intact if a backup was copied %s it before the node stopped',
+    async (how) => {
       const store = join(directory, 'store')
       const first = await start()
       await first.set('device_state', 'Custom:door', 'INUSE')
       await first.stop()
-      renameSync(store, `${store}.backup`)
+      execFileSync('cp', ['-a', store, `${store}.backup`])
 
       const second = await start()
-      rmSync(store, { recursive: true })
-      renameSync(`${store}.backup`, store)
+      if (how === 'in place of') rmSync(store, { recursive: true })
+      execFileSync('cp', ['-a', `${store}.backup/.`, store])
       await second.stop()
 
       const third = await start()
