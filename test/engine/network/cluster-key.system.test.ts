@@ -106,7 +106,7 @@ describe
 
       const [code] = await once(ann.spawn(program, 'start'), 'close')
       t.expect(code).not.toBe(0)
-      t.expect(ann.output).toContain(`sudo chown "$USER" ${keyFile}`)
+      t.expect(ann.output).toContain(`sudo chown ${nobody} ${keyFile}`)
 
       chownSync(keyFile, nobody, nobody)
       ann.spawn(program, 'start')
