@@ -100,7 +100,7 @@ const ImportHelp = (): JSX.Element => (
     <b>No phone has a name yet.</b> To see people here, import a CSV file with the columns
     “extension” and “name”:
     <code>
-      lampfield db import extensions.csv cidname <span>--number-columns extension</span>{' '}
+      lampfield db import extensions.csv people <span>--number-columns extension</span>{' '}
       <span>--name-columns name</span>
     </code>
   </p>

@@ -1,6 +1,6 @@
 /**
  * Finds the people behind devices, mailboxes and hints. A person is an extension that has at least
- * one device, and a name in the shared value `cidname/NUMBER`.
+ * one device, and a name in the shared value `people/NUMBER`, or else in `cidname/NUMBER`.
  */
 import type { Hint } from '../api/schemas.ts'
 import {
@@ -103,7 +103,9 @@ export class PhoneBook {
   }
 
   #nameOf(number: string): string {
-    return this.#states.stateOf('shared_db').get(`cidname/${number}`)?.value.trim() ?? ''
+    const values = this.#states.stateOf('shared_db')
+    const entry = values.get(`people/${number}`) ?? values.get(`cidname/${number}`)
+    return entry?.value.trim() ?? ''
   }
 }
 

@@ -77,7 +77,7 @@ describe('a name from the phone book', () => {
     }
     await expect
       .poll(() => textsOf(page, '#feed li b'))
-      .toEqual(['cidname/101', '101@default', 'PJSIP/101'])
+      .toEqual(['people/101', '101@default', 'PJSIP/101'])
   })
 
   fullTest('follows a change on another server', async () => {

@@ -31,6 +31,22 @@ function createStore(current: Lamps, lost: Lamps = {}): StateStore {
 const firstStatusOf = (states: StateStore): PersonStatus =>
   statusesOf(new PhoneBook(states, []).people, states)[0]!
 
+describe('the name of a person', () => {
+  test('comes from the family people, or else from the phone book', () => {
+    const states = new StateStore()
+    const values = { 'people/12': 'Ann', 'cidname/12': 'A customer', 'cidname/13': 'Bo' }
+    states.applySnapshot(
+      'shared_db',
+      Object.entries(values).map(([key, value]) => ({ key, value, by: null })),
+    )
+
+    const phoneBook = new PhoneBook(states, [])
+
+    expect(phoneBook.nameOfDevice('PJSIP/12')).toBe('Ann')
+    expect(phoneBook.nameOfDevice('PJSIP/13')).toBe('Bo')
+  })
+})
+
 describe('the lamp of a person', () => {
   test.for<[Lamps, Lamps, string]>([
     [{ 'PJSIP/12': 'INUSE', 'User:12': 'RINGING' }, {}, 'RINGINUSE'],
