@@ -7,7 +7,7 @@
  * Keys are hashed into _slots_, and the nodes first compare one checksum per slot.
  */
 import type { ClusterState } from '../../model/cluster-state.ts'
-import { ChecksumDifferences } from '../../model/crdt/checksum-differences.ts'
+import { ChecksumDifferences } from './checksum-differences.ts'
 import { digestSlotOf } from '../../model/state-digest.ts'
 import {
   runStateQuery,
