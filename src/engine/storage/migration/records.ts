@@ -1,5 +1,5 @@
 /**
- * Brings the records of a store that release 0.5 or earlier wrote into today's form. This happens in
+ * Brings the records of a store that an earlier release wrote into today's form. This happens in
  * memory at each start, so the disk keeps the old form until a record is overwritten.
  *
  * Two older forms remain valid, and need no conversion:
@@ -23,6 +23,13 @@ export function migrateRecords(saved: ReadonlyMap<string, unknown>): Map<string,
   if (addresses !== undefined && !saved.has('servers')) {
     const servers = addresses.map((each) => ({ entity: '', name: '', peer: '', addresses: [each] }))
     records.set('servers', servers)
+  }
+
+  // Release 2.0 kept the record of a forgotten server after that server had returned.
+  const forgotten = saved.get('forgotten') as readonly object[] | undefined
+  if (forgotten !== undefined) {
+    const stillForgotten = forgotten.filter((server) => !('hasReturned' in server))
+    records.set('forgotten', stillForgotten)
   }
 
   // Release 0.5 stored the expiry time of a value beside its write metadata, not in it.
