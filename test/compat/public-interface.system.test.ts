@@ -1,5 +1,5 @@
 /**
- * Checks that every command, flag, setting, route, metric and export of release 1.7
+ * Checks that every command, flag, setting, route, metric and export of the last release
  * still exists. The tests in `test/compat` check their behaviour.
  */
 import { execFile, spawn } from 'node:child_process'
@@ -23,9 +23,6 @@ const runProgram = async (program: string, ...args: readonly string[]): Promise<
 const captureAll = (text: string, pattern: RegExp): string[] =>
   [...text.matchAll(pattern)].map(([, name]) => name!)
 
-/** Matches the names that belonged to clusters without a key, which 2.0 has removed. */
-const keylessName = /\b(admit|lampfield_open_cluster)$/
-
 /**
  * Asserts that the first list contains every name in the other lists. `minCount` guards against
  * passing only because the names of an earlier release could not be extracted.
@@ -36,7 +33,7 @@ function expectNoneRemoved(
 ): void {
   for (const before of earlier) {
     expect(new Set(before).size).toBeGreaterThan(minCount)
-    expect(before.filter((name) => !today!.includes(name) && !keylessName.test(name))).toEqual([])
+    expect(before.filter((name) => !today!.includes(name))).toEqual([])
   }
 }
 
@@ -159,10 +156,6 @@ describe('the public interface of earlier releases', () => {
       ...releases.map((program) => join(dirname(program), '../../src')),
     ]
     const lists = await Promise.all(sources.map(exportsOf))
-    // The reference of 1.7 does not list this internal getter.
-    expectNoneRemoved(
-      lists.map((names) => names.filter((name) => name !== 'Node.keyLockout')),
-      70,
-    )
+    expectNoneRemoved(lists, 70)
   })
 })

@@ -10,7 +10,7 @@ import { version } from '../../src/engine/version.ts'
 import { buildDebianPackage, buildDebianPackageOf } from '../support/bundle.ts'
 import { Lan } from '../support/lan.ts'
 import { hasPrerequisites, makeTempDirectory } from '../support/machine.ts'
-import { example, root } from '../support/manual-pages.ts'
+import { root } from '../support/manual-pages.ts'
 import { DebianSystem, debianWithAsterisk } from '../support/pbx/debian.ts'
 import { lastRelease, supportedReleases, revisions, type Release } from '../support/releases.ts'
 import { sleep } from '../support/wait.ts'
@@ -91,61 +91,20 @@ async function startEarlierServers(
   return systems
 }
 
-/** Tries an upgrade that must be refused without touching the node, and returns the message. */
-async function readRefusal(system: DebianSystem): Promise<string> {
-  const describeNode = (): Promise<string> =>
-    system.run(`systemctl show -p MainPID -p ActiveState lampfield; lampfield --version
-      dpkg-query --show --showformat '\${Status} \${Version}' lampfield`)
-
-  const before = await describeNode()
-  const message = await system.run('! apt-get install -y /srv/today.deb </dev/null 2>&1')
-  expect(await describeNode()).toBe(before)
-  return message
+/** Lets the first server invite the others. */
+async function formCluster([first, ...others]: readonly DebianSystem[]): Promise<void> {
+  const invitation = await first!.run('echo y | lampfield invite')
+  for (const system of others) await system.run(`echo ${invitation} | lampfield join`)
 }
 
-/** Returns the commands that a refusal prints on lines of their own. */
-const commandsIn = (refusal: string): string[] => refusal.match(/(?<=^ {7})\S.*?(?=\r*$)/gm) ?? []
-
-/** Follows the printed steps that give the earlier release a cluster key. */
-async function addKey([first, ...others]: readonly DebianSystem[]): Promise<void> {
-  await first!.run('systemctl stop lampfield')
-  const [startCommand] = /systemctl start lampfield/.exec(await readRefusal(first!))!
-  await first!.run(startCommand)
-  await expect.poll(() => first!.run('lampfield members')).toContain('pbx2')
-
-  const refusal = await readRefusal(first!)
-  expect(refusal).toContain('has no cluster key')
-  const [invite, joinCommand] = commandsIn(refusal)
-  const invitation = await first!.run(`echo y | ${invite}`)
-  for (const system of others) await system.run(`echo ${invitation} | ${joinCommand}`)
-}
-
-/** Follows the printed steps that add an HTTP token, with a dialplan as the client. */
-async function addToken(system: DebianSystem): Promise<void> {
-  const refusal = await readRefusal(system)
-  expect(refusal).not.toContain('cluster key')
-  const commands = commandsIn(refusal)
-  expect(`${commands.join('\n')}\n`).toBe(
-    example('upgrade.md', 'urandom') +
-      example('upgrade.md', 'install -o asterisk') +
-      example('upgrade.md', 'http_token_file = token'),
-  )
-
-  const clearToken = example('upgrade.md', 'Set(CURLOPT(userpwd)=)').trim()
-  expect(refusal).toContain(example('upgrade.md', 'CURLOPT').trim())
-  expect(refusal).toContain(clearToken)
-
-  const [generate, copy, ...requireToken] = commands
+/** Adds a dialplan that looks up a shared value with the node's generated token. */
+async function addDialplanLookup(system: DebianSystem): Promise<void> {
   const dialplan = `[lookup]
-exten => s,1,NoOp()
-${/ same => .*\)/.exec(refusal)![0]}
- same => n,Set(GLOBAL(found)=\${CURL(http://127.0.0.1:8090/db/desk/104)})
- ${clearToken}`
-  await system.run(`set -e; ${generate}; ${copy}
+exten => s,1,Set(CURLOPT(userpwd)=asterisk:\${FILE(/etc/asterisk/token)})
+ same => n,Set(GLOBAL(found)=\${CURL(http://127.0.0.1:8090/db/desk/104)})`
+  await system.run(`set -e; tr -d '\\n' </var/lib/lampfield/http.token >/etc/asterisk/token
     echo '${dialplan}' >/etc/asterisk/lookup.conf; asterisk -rx 'dialplan reload'
     lampfield db put desk 104 Ann`)
-  await expectDialplanLookup(system)
-  await system.run(requireToken.join(' && '))
   await expectDialplanLookup(system)
 }
 
@@ -195,15 +154,14 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
   `an upgrade of the package on servers with ${releases.join(', ')}`,
   () => {
     test(
-      `waits for a key and a token, and then changes none of ${lampCount} lamps, nor does a restart under load`,
+      `changes none of ${lampCount} lamps, nor does a restart under load or a downgrade`,
       { timeout: 300_000 * (1 + releases.length) },
       async (t) => {
         await buildPackages()
         const { hosts } = new Lan(t, releases.length)
         const systems = await startEarlierServers(t, hosts)
-        await expect.poll(() => systems[0]!.run('lampfield members')).toContain('pbx2')
-        await addKey(systems)
-        for (const system of systems) await addToken(system)
+        await formCluster(systems)
+        for (const system of systems) await addDialplanLookup(system)
         await Promise.all(systems.map(restartSlowly))
 
         for (const system of systems) {
@@ -213,12 +171,12 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
         }
         const watchers = await Promise.all(systems.map(watchLamps))
 
-        for (const system of systems) {
-          await system.run('apt-get install -y /srv/today.deb </dev/null')
+        async function install(system: DebianSystem, name: string, shownVersion: string) {
+          await system.run(`apt-get install -y --allow-downgrades /srv/${name}.deb </dev/null`)
           await expect
             .poll(() => system.run(`lampfield check --others ${releases.length - 1}`))
             .toContain('all agree')
-          expect(await system.run('lampfield status || true')).toContain(version)
+          expect(await system.run('lampfield status || true')).toContain(shownVersion)
           await expectDialplanLookup(system)
           // Wait for more than 5 s, after which a restarted bridge withdraws the states it
           // considers stale.
@@ -229,8 +187,12 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
           )
         }
 
+        for (const system of systems) await install(system, 'today', version)
         await restartUnderLoad(systems[0]!)
         await sleep(7000)
+        for (const [index, release] of releases.entries()) {
+          await install(systems[index]!, release, `${release}.`)
+        }
 
         await systems[0]!.run('asterisk -rx "devstate change Custom:100 RINGING"')
         for (const changedLamps of watchers) await expect.poll(changedLamps).toEqual(['100'])

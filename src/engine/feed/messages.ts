@@ -121,7 +121,7 @@ export const SyncRequest = codec(
   struct({
     heartbeat: message,
     versions: list(versionVectorEntry),
-    /** Unused. Release 1.7 sends digests here in its first request, and needs the field's position. */
+    /** Unused, and always empty. Release 2.0 needs the positions of the fields that follow. */
     lasting: list(struct({ channel: text, digest: uint })),
     /** Whether the requester wants a compressed response. */
     deflate: flag,
