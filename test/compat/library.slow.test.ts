@@ -251,7 +251,7 @@ describe('a node with the custom network, store, keys, clock and log of 0.2', ()
   test('is idle before its start', () => {
     const { a } = createPair()
     const status: NodeStatus = a.status
-    expect([status, a.cluster, a.name, a.keyed]).toEqual(['idle', 'office', 'a', true])
+    expect([status, a.cluster, a.name]).toEqual(['idle', 'office', 'a'])
   })
 
   test('uses the given keys, network and log', async () => {

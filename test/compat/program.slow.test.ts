@@ -152,7 +152,6 @@ const routes: readonly (readonly [request: string, answer: unknown])[] = [
       peer: string,
       name: 'pbx7',
       cluster: 'office',
-      keyed: true,
       status: 'running',
       addresses: list,
       dataDirectory,

@@ -156,6 +156,10 @@ describe('the public interface of earlier releases', () => {
       ...releases.map((program) => join(dirname(program), '../../src')),
     ]
     const lists = await Promise.all(sources.map(exportsOf))
-    expectNoneRemoved(lists, 70)
+    // Release 3.0 has removed this getter, which was always true.
+    expectNoneRemoved(
+      lists.map((names) => names.filter((name) => name !== 'Node.keyed')),
+      70,
+    )
   })
 })

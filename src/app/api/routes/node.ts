@@ -16,13 +16,12 @@ export function nodeHandlers({
 
   return {
     getNode() {
-      const { entity, peer, name, cluster, keyed, status } = node
+      const { entity, peer, name, cluster, status } = node
       return {
         entity,
         peer,
         name,
         cluster,
-        keyed,
         status,
         addresses: node.addresses(),
         dataDirectory,

@@ -17,7 +17,6 @@ interface StatusReport {
   readonly uptimeMs: number
   readonly cluster: string
   readonly joined: boolean
-  readonly keyed: boolean
   /** Server names, grouped by status. The queried node is listed under `alive`. */
   readonly servers: Readonly<Record<'alive' | 'suspect' | 'dead' | 'left', readonly string[]>>
   readonly asterisk: Pick<BridgeStatus, 'asterisk' | 'connected' | 'standby' | 'link'> | null
@@ -82,7 +81,6 @@ async function readStatus(context: CommandContext): Promise<StatusReport> {
     uptimeMs: Math.max(0, Date.now() - Date.parse(node.startedAt)),
     cluster: node.cluster,
     joined: node.joined,
-    keyed: node.keyed,
     servers,
     asterisk: bridge ?? null,
     devices: keyCountOf('device_state'),
