@@ -211,6 +211,7 @@ describe('db import', () => {
     [{ key: 'a/2', value: 7 }, 'must be strings'],
     [{ key: 'a/1', value: 'y' }, 'item 1 has the same key'],
     [null, 'not an object'],
+    [{ key: 'a/2', flags: 0, value: 'Sm8gU21pdGg=' }, 'unknown, because it has the field "flags"'],
   ])('refuses a whole JSON list with the number of the item %j', async (item, reason) => {
     const { code, err } = await runImport(JSON.stringify([{ key: 'a/1', value: 'x' }, item]))
     expect([code, sharedValues()]).toEqual([2, {}])

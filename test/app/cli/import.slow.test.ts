@@ -77,9 +77,17 @@ describe('db import of other encodings', () => {
   test('a file that is not UTF-8 is refused with the remedy', async () => {
     expect(await runImport(czech)).toMatchObject({
       code: 2,
-      err: expect.stringMatching(/line 2 is not UTF-8: .* --encoding windows-1252/),
+      err: expect.stringMatching(
+        /line 2 is not UTF-8: correct or remove that line\. If .*windows-1252.* --encoding/,
+      ),
     })
     expect(sharedValues()).toEqual({})
+  })
+
+  test('a refusal does not advise the option that was given', async () => {
+    const { err } = await runImport(czech, '--encoding', 'utf-8')
+    expect(err).toContain('line 2 is not UTF-8: correct or remove that line')
+    expect(err).not.toContain('--encoding')
   })
 
   test('a replacement character in a UTF-8 file is a character like any other', async () => {
@@ -263,17 +271,20 @@ describe('db import --replace', () => {
     expect(sharedValues()).not.toHaveProperty('cidname/3')
   })
 
-  test('refuses a much shorter file that ends in the middle of a line', async () => {
+  test.for(['', '\n'])('refuses a much shorter file that ends with %j', async (ending) => {
     const rows = Array.from({ length: 30 }, (_, index) => `${index},Name`)
-    const withRows = (count: number): string => ['key,value', ...rows.slice(0, count)].join('\n')
+    const withRows = (count: number): string =>
+      ['key,value', ...rows.slice(0, count)].join('\n') + ending
     await replace(withRows(30))
 
-    expect(await replace(withRows(15).slice(0, -2))).toMatchObject({
+    expect(await replace(withRows(15))).toMatchObject({
       code: 2,
-      err: expect.stringContaining('seems to be cut off'),
+      err: expect.stringMatching(/seems to be cut off.* add --allow-shrink/),
     })
     expect((await replace(withRows(28))).out).toContain('deleted 2 values')
-    expect((await replace(`${withRows(5)}\n`)).out).toContain('deleted 23 values')
+
+    const confirmed = await runImport(withRows(5), 'cidname', '--replace', '--allow-shrink')
+    expect(confirmed.out).toContain('deleted 23 values')
   })
 
   test('writes only the differences, deletions last', async () => {

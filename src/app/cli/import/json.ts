@@ -1,6 +1,13 @@
 /** Parses import files in the JSON format that `lampfield db show --json` prints. */
 import { anObject } from '../../../engine/model/arguments.ts'
-import { parseFieldName, parseRow, sanitizeForTerminal, type RowHandler } from './row.ts'
+import {
+  parseFieldName,
+  parseRow,
+  sanitizeForTerminal,
+  type ImportRow,
+  type RowHandler,
+  type RowProblem,
+} from './row.ts'
 
 const formatRemedy = 'write a list such as [{"key": "desk/104", "value": "5001"}]'
 
@@ -14,10 +21,18 @@ export function readJson(text: string, line: number, onRow: RowHandler): void {
     return onRow({ line, message: `the JSON is invalid or cut off (${reason}): ${formatRemedy}` })
   }
 
-  for (const [index, properties] of (items as object[]).entries()) {
-    const row = anObject.test(properties)
-      ? parseRow(line, Object.keys(properties).map(parseFieldName), Object.values(properties))
-      : { line, message: `this is not an object: ${formatRemedy}` }
-    onRow({ ...row, item: index + 1 })
+  for (const [index, item] of items.entries()) onRow({ ...parseItem(item, line), item: index + 1 })
+}
+
+function parseItem(item: unknown, line: number): ImportRow | RowProblem {
+  if (!anObject.test(item)) return { line, message: `this is not an object: ${formatRemedy}` }
+
+  // Another field marks the export of another program, whose values may be encoded, as in base64.
+  const names = Object.keys(item as object)
+  const unknownName = names.find((name) => parseFieldName(name) === undefined)
+  if (unknownName !== undefined) {
+    const reason = `this form of JSON is unknown, because it has the field "${sanitizeForTerminal(unknownName)}"`
+    return { line, message: `${reason}: ${formatRemedy}` }
   }
+  return parseRow(line, names.map(parseFieldName), Object.values(item as object))
 }

@@ -12,12 +12,6 @@ const ordinaryLossCount = 10
 /** Limits the work for a cell of long text. Three formatted phone numbers have fewer groups. */
 const maxDigitGroups = 20
 
-/**
- * Whether a file ends in the middle of a line, as it nearly always does if it was cut short. Some
- * programs write complete files in this way too. JSON needs no check, because it would not parse.
- */
-export const endsInMidLine = (text: string): boolean => !/[\n\]}]/.test(text.at(-1) ?? '\n')
-
 export const isUnusualLoss = (oldCount: number, newCount: number): boolean =>
   oldCount - newCount > Math.max(ordinaryLossCount, ordinaryLossRatio * oldCount)
 

@@ -79,7 +79,7 @@ export type RowField = 'family' | 'key' | 'value' | 'expires'
 
 /**
  * Maps the name of a CSV column or JSON property to a row field, ignoring case and punctuation.
- * Returns undefined for any other name, so extra columns can hold comments.
+ * Returns undefined for any other name, so extra CSV columns can hold comments.
  */
 export function parseFieldName(name: string): RowField | undefined {
   const letters = name.toLowerCase().replaceAll(/[^a-z]/g, '')
