@@ -8,7 +8,7 @@ import {
   statSync,
   symlinkSync,
 } from 'node:fs'
-import { cp } from 'node:fs/promises'
+import { cp, lchown } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { openLevelStorage } from '../../../src/engine/storage/level-storage.ts'
@@ -17,7 +17,7 @@ import { makeTempDirectory } from '../../support/machine.ts'
 
 vi.mock('node:fs/promises', async (importOriginal) => {
   const original = await importOriginal<typeof import('node:fs/promises')>()
-  return { ...original, cp: vi.fn(original.cp) }
+  return { ...original, cp: vi.fn(original.cp), lchown: vi.fn(original.lchown) }
 })
 
 const directory = makeTempDirectory()
@@ -52,7 +52,7 @@ describe('lampfield backup', () => {
         .toBe(false)
 
       const manifest = listedFiles.find((file) => file.startsWith('MANIFEST-'))!
-      await cp(join(store, manifest), join(parent, 'copy/store', manifest))
+      await cp(join(store, manifest), join(String(target), 'store', manifest))
     })
     expect(await backUp('copy')).toMatchObject({ code: 0, err: '' })
 
@@ -74,6 +74,41 @@ describe('lampfield backup', () => {
       expect(statSync(join(parent, 'copy/store/CURRENT'))).toMatchObject({ uid: 4001, gid: 4002 })
     },
   )
+
+  test.runIf(process.getuid?.() === 0)('keeps a copy whose owner cannot be changed', async () => {
+    const { parent, dataDirectory, backUp } = await openDataDirectory()
+    chownSync(dataDirectory, 4001, 4002)
+    vi.mocked(lchown).mockRejectedValue(Object.assign(new Error('refused'), { code: 'EPERM' }))
+    onTestFinished(() => void vi.mocked(lchown).mockReset())
+
+    expect(await backUp('copy')).toMatchObject({
+      code: 0,
+      err: expect.stringContaining('has another owner'),
+    })
+    expect(existsSync(join(parent, 'copy/store/CURRENT'))).toBe(true)
+  })
+
+  test('skips lost+found, which only root can read', async () => {
+    const { parent, dataDirectory, backUp } = await openDataDirectory()
+    mkdirSync(join(dataDirectory, 'lost+found'), { mode: 0o000 })
+
+    expect(await backUp('copy')).toMatchObject({ code: 0, err: '' })
+    expect(readdirSync(join(parent, 'copy'))).toEqual(['store'])
+  })
+
+  test('gives the copy its name only when it is complete', async () => {
+    const { parent, backUp } = await openDataDirectory()
+    let existsDuringCopy: boolean | undefined
+    vi.mocked(cp).mockImplementationOnce(async (source, target, options) => {
+      await cp(source, target, options)
+      existsDuringCopy = existsSync(join(parent, 'copy'))
+    })
+
+    await backUp('copy/')
+
+    expect(existsDuringCopy).toBe(false)
+    expect(readdirSync(parent)).toEqual(['copy', 'data'])
+  })
 
   test('overwrites nothing', async () => {
     const { dataDirectory, backUp } = await openDataDirectory()

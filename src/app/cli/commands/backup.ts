@@ -1,9 +1,10 @@
 /** The command `backup`, which copies the data directory without stopping the node. */
-import { existsSync, realpathSync } from 'node:fs'
+import { existsSync, realpathSync, statSync } from 'node:fs'
 import { dirname, join, sep } from 'node:path'
 import { messageOf } from '../../../engine/model/error.ts'
 import { readDataDirectory } from '../../daemon/configuration/configuration.ts'
 import { CommandError } from '../../user-io/command-error.ts'
+import { printWarning } from '../../user-io/terminal.ts'
 import { command, type Command } from '../command.ts'
 import { configFlag } from './installation.ts'
 
@@ -34,6 +35,13 @@ export const backupCommand: Command = command({
     await copyDataDirectory(dataDirectory, target).catch((cause: unknown) => {
       throw new CommandError(`no backup was made: ${messageOf(cause)}`, { cause })
     })
+
+    if (statSync(target).uid !== statSync(dataDirectory).uid) {
+      printWarning(
+        terminal,
+        `${target} has another owner than ${dataDirectory}: after a restore, give the files to the user of the node`,
+      )
+    }
   },
 })
 
