@@ -10,7 +10,7 @@
  * among the process's descriptors. This works across threads and across copies of this library. A
  * crash leaves no stale claim.
  */
-import { closeSync, fstatSync, openSync, readdirSync } from 'node:fs'
+import { closeSync, fstatSync, openSync, readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { storeInUseError, isDiskFull } from './errors.ts'
 
@@ -41,6 +41,15 @@ export class StoreClaim {
     if (this.#descriptor !== undefined) closeSync(this.#descriptor)
     this.#descriptor = undefined
   }
+}
+
+/** Returns whether this process has a file open, or undefined if the system does not say. */
+export function isOpenInThisProcess(file: string): boolean | undefined {
+  const descriptors = listOpenDescriptors()
+  if (descriptors.length === 0) return undefined
+
+  const { dev, ino } = statSync(file, { bigint: true })
+  return descriptors.some((descriptor) => fileIdOf(descriptor) === `${dev}:${ino}`)
 }
 
 function isOpenTwice(ownDescriptor: number): boolean {

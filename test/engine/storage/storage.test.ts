@@ -283,6 +283,29 @@ describe('the store', () => {
   )
 
   test.skipIf(process.platform === 'win32')(
+    'has the values of a backup if only its log was put back before the node stopped',
+    async () => {
+      const store = join(directory, 'store')
+      const first = await start()
+      await first.set('device_state', 'Custom:door', 'INUSE')
+      const log = join(
+        store,
+        readdirSync(store).find((file) => file.endsWith('.log'))!,
+      )
+      cpSync(log, `${store}.backup`)
+      await first.set('device_state', 'Custom:door', 'BUSY')
+
+      // Like rsync, which replaces only the files that have changed.
+      renameSync(`${store}.backup`, log)
+      await first.stop()
+
+      const second = await start()
+      expect(second.get('device_state', 'Custom:door')).toBe('INUSE')
+      expect(second.members()[0]!.alarms).toEqual([])
+    },
+  )
+
+  test.skipIf(process.platform === 'win32')(
     'is new if it was emptied before the node stopped',
     async () => {
       const store = join(directory, 'store')
