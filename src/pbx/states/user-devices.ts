@@ -80,5 +80,6 @@ export function findOwner(device: string, isUser: (number: string) => boolean): 
     .find(isNamedAfter)
 }
 
-const possibleUsersOf = (phone: string): string[] =>
+/** Returns the users after whom a phone, such as `99200`, may be named. */
+export const possibleUsersOf = (phone: string): string[] =>
   phone.startsWith(webPhonePrefix) ? [phone, phone.slice(webPhonePrefix.length)] : [phone]

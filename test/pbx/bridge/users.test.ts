@@ -60,4 +60,13 @@ describe('the summary devices of a FreePBX user', () => {
     await report(pauseDevice(400), 'NOT_INUSE')
     expect(stateOnOther('Pause:201')).toBeUndefined()
   })
+
+  test('Pause: follows an agent who has only a web phone', async () => {
+    const { report, stateOnOther } = await startTwoServers()
+    await report('Queue:400_pause_Local/201@from-queue/n', 'INUSE')
+    await report('PJSIP/99201', 'NOT_INUSE')
+    expect(stateOnOther('Pause:201')).toBe('INUSE')
+    await report('PJSIP/99201', undefined)
+    expect(stateOnOther('Pause:201')).toBeUndefined()
+  })
 })
