@@ -62,16 +62,16 @@ function findPjsipTrunks(pbx: Pbx): string[] {
     const names = endpoint && findVariable(endpoint, 'aors')?.value.split(',')
     return names?.flatMap((aor) => aors.get(aor.trim()) ?? []) ?? []
   }
+  const sectionsOf = (name: string): Section[] => [endpoints.get(name) ?? [], aorsOf(name)].flat()
   const identified = pbx.running.identifySections
     .filter(({ matches }) => matches.length > 0)
     .map(({ endpoint }) => endpoint)
-  const dialled = [...endpoints]
-    .filter(([name]) => aorsOf(name).some(hasServerContact))
-    .filter(([name, endpoint]) => ![endpoint, ...aorsOf(name)].some(hasPhoneOption))
-    .map(([name]) => name)
-  const fixed = [...identified, ...dialled].filter(
-    (name) => !isExtensionNumber(name) && !aorsOf(name).some(isDynamic),
+  const dialled = [...endpoints.keys()].filter(
+    (name) => aorsOf(name).some(hasServerContact) && !sectionsOf(name).some(hasPhoneOption),
   )
+  const fixed = [...identified, ...dialled]
+    .filter((name) => !isExtensionNumber(name) && !aorsOf(name).some(isDynamic))
+    .filter((name) => !sectionsOf(name).some(hasMailbox))
 
   return [...registrars, ...fixed]
 }
@@ -83,8 +83,14 @@ const isDynamic = (aor: Section): boolean =>
 const hasServerContact = (aor: Section): boolean =>
   /^[^@]+$/.test(findVariable(aor, 'contact')?.value ?? '')
 
-const hasPhoneOption = (section: Section): boolean =>
-  ['auth', 'callerid', 'mailboxes'].some((name) => Boolean(findVariable(section, name)?.value))
+const hasAnyOf = (section: Section, options: readonly string[]): boolean =>
+  options.some((name) => Boolean(findVariable(section, name)?.value))
+
+/** A trunk that Asterisk recognises by its address can have these options too. */
+const hasPhoneOption = (section: Section): boolean => hasAnyOf(section, ['auth', 'callerid'])
+
+/** The option is `mailboxes` in PJSIP, and `mailbox` in chan_sip and IAX2. */
+const hasMailbox = (section: Section): boolean => hasAnyOf(section, ['mailboxes', 'mailbox'])
 
 /** Returns the peers of chan_sip or IAX2 that have a fixed address. */
 function findFixedPeers(pbx: Pbx, module: string, file: string): string[] {
@@ -95,6 +101,7 @@ function findFixedPeers(pbx: Pbx, module: string, file: string): string[] {
   const conf = pbx.readConf(file)
   return [...sectionsOfType(conf, 'peer'), ...sectionsOfType(conf, 'friend')]
     .filter((section) => hasFixedHost(section) && !isExtensionNumber(section.name))
+    .filter((section) => !hasMailbox(section))
     .map(({ name }) => name)
 }
 
