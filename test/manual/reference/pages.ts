@@ -139,8 +139,8 @@ export function alarmsPage(): string {
       ]),
     ),
     wrap(`The metric \`lampfield_alarms\` counts only conditions with the severity alarm. The hook \`on_alarm\` runs for those,
-      and also for \`unheard\`. Three conditions are pending after a
-      start: \`joining\`, an Asterisk that has not responded yet, and a known server that has not been heard from yet.
+      and also for \`unheard\`. A condition is pending while a node that has just
+      started waits for its initial sync, for its Asterisk, or for another server, such as the main server of a warm spare.
       If such a condition was already an alarm before the restart, it becomes an alarm again as soon as the node has joined.`),
   )
 }
