@@ -2,6 +2,7 @@
  * The interface through which a node reads the time, with its default implementation and helpers for
  * timers. The clock is injected, so that tests can run whole clusters in virtual time.
  */
+import { AsyncResource } from 'node:async_hooks'
 import { uptime } from 'node:os'
 import { onAbort, type Cancel } from './abort.ts'
 
@@ -58,19 +59,27 @@ export const systemClock: Clock = {
 /** Returns the clock's uptime, or its monotonic time if it has none. */
 export const uptimeMsOf = (clock: Clock): number => clock.uptimeMs?.() ?? clock.now()
 
-/** Returns a clock whose timers pass an exception to `onError`, instead of ending the process. */
+/** The `AsyncLocalStorage` context in which the library was loaded, which belongs to no request. */
+const neutralContext = new AsyncResource('lampfield')
+
+/**
+ * Returns a clock whose timers pass an exception to `onError`, instead of ending the process. They
+ * also leave the context of the call that set them, because one timer can work for many callers.
+ */
 export const guardTimers = (clock: Clock, onError: (error: unknown) => void): Clock => ({
   wallMs: () => clock.wallMs(),
   now: () => clock.now(),
   uptimeMs: () => uptimeMsOf(clock),
-  after: (delayMs, task) =>
-    clock.after(delayMs, () => {
+  after(delayMs, task) {
+    const guardedTask = (): void => {
       try {
         task()
       } catch (error) {
         onError(error)
       }
-    }),
+    }
+    return neutralContext.runInAsyncScope(() => clock.after(delayMs, guardedTask))
+  },
 })
 
 /** Calls `task` every `periodMs` until cancelled. The first call comes after one period. */
