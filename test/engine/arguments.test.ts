@@ -363,6 +363,14 @@ describe('a channel', () => {
     })
   })
 
+  test('refuses a huge array without reading its items', async () => {
+    const node = await startNode({ channels: [permissiveChannel] })
+    const items = Array.from({ length: 5000 }, () => 1)
+    Object.defineProperty(items, 0, { get: () => expect.unreachable() })
+
+    await expect(node.set('notes', 'a', { items })).rejects.toMatchObject({ code: 'limit-reached' })
+  })
+
   test('refuses a deeply nested value without a stack overflow', async () => {
     const node = await startNode({ channels: [permissiveChannel] })
     const value = JSON.parse('['.repeat(50_000) + ']'.repeat(50_000))

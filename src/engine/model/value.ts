@@ -19,7 +19,7 @@ export function validateAndCopyValue(channel: AnyChannel, value: unknown): unkno
   ) {
     return value
   }
-  const jsonProblem = findJsonProblem(value, [])
+  const jsonProblem = findJsonProblem(value, { ancestors: [], partCount: 0 })
   if (jsonProblem !== undefined) {
     throw invalidArgument(
       `a value of ${channel.name} must be JSON, but value${jsonProblem.path.slice(0, 100)} is ${jsonProblem.description}`,
@@ -33,14 +33,15 @@ export function validateAndCopyValue(channel: AnyChannel, value: unknown): unkno
   if (errorMessage !== undefined) {
     throw invalidArgument(`${json.slice(0, 80)} is not a value of ${channel.name}: ${errorMessage}`)
   }
-  if (json.length > maxValueJsonLength) {
-    throw new LampfieldError(
-      'limit-reached',
-      `a value has at most ${maxValueJsonLength} characters as JSON, and this one has ${json.length}`,
-    )
-  }
+  if (json.length > maxValueJsonLength) throw valueTooLongError(String(json.length))
   return copy
 }
+
+const valueTooLongError = (length: string): LampfieldError =>
+  new LampfieldError(
+    'limit-reached',
+    `a value has at most ${maxValueJsonLength} characters as JSON, and this one has ${length}`,
+  )
 
 /**
  * Returns why a channel rejects a value, or undefined if the value is valid. An exception from the
@@ -135,11 +136,20 @@ export function freezeMap<Key, Value>(map: Map<Key, Value>): ReadonlyMap<Key, Va
   return Object.freeze(map)
 }
 
+/** The progress of `findJsonProblem` through a value. */
+interface Traversal {
+  /** The enclosing objects, to detect cycles and excessive nesting. */
+  readonly ancestors: unknown[]
+  /** The fields and items found so far. Each takes at least one character as JSON. */
+  partCount: number
+}
+
 /**
- * Finds the first part of a value that would not survive a JSON round trip. `ancestors` holds the
- * enclosing objects, to detect cycles and excessive nesting.
+ * Finds the first part of a value that would not survive a JSON round trip. Throws `limit-reached`
+ * as soon as the value has too many parts, so that a huge one is refused at once.
  */
-function findJsonProblem(value: unknown, ancestors: unknown[]): JsonProblem | undefined {
+function findJsonProblem(value: unknown, traversal: Traversal): JsonProblem | undefined {
+  const { ancestors } = traversal
   if (
     value === null ||
     typeof value === 'string' ||
@@ -161,12 +171,18 @@ function findJsonProblem(value: unknown, ancestors: unknown[]): JsonProblem | un
   }
   const isPlainData = Array.isArray(value) || (isPlainObject(value) && !('toJSON' in value))
   if (!isPlainData) return { path: '', description: `a ${value.constructor.name}` }
+
+  traversal.partCount += Array.isArray(value)
+    ? value.length
+    : Object.values(value).filter((field) => field !== undefined).length
+  if (traversal.partCount > maxValueJsonLength) throw valueTooLongError('more')
+
   ancestors.push(value)
   for (const [name, field] of Object.entries(value)) {
     // Allow undefined object properties: JSON omits them, and they still read as undefined on other
     // nodes.
     const jsonProblem =
-      field === undefined && !Array.isArray(value) ? undefined : findJsonProblem(field, ancestors)
+      field === undefined && !Array.isArray(value) ? undefined : findJsonProblem(field, traversal)
     if (jsonProblem !== undefined) {
       return {
         ...jsonProblem,
