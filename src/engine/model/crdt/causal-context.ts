@@ -28,6 +28,10 @@ export class CausalContext {
    */
   readonly #ranges = new Map<string, DotRange[]>()
 
+  get writerCount(): number {
+    return this.#ranges.size
+  }
+
   has(writer: string, serial: number): boolean {
     const ranges = this.#ranges.get(writer) ?? []
     const range = ranges[findRangeIndex(ranges, serial)]
