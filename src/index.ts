@@ -9,8 +9,10 @@ export { createNode, defineChannel, Node, type NodeOptions, type WatchOptions } 
 export type { NodeStatus } from './engine/runtime/lifecycle.ts'
 export type {
   LeaderOptions,
+  LeadOptions,
   RoundTripOptions,
   SetOptions,
+  SettledOptions,
   StartOptions,
   StopOptions,
   WaitOptions,

@@ -78,9 +78,9 @@ export interface SetOptions {
   readonly time?: number | undefined
   /**
    * Time to live: the value is removed after this many milliseconds (at most 400 days), unless the
-   * key is set again. A restart does not pause the countdown. A lasting value, which outlives its
-   * writer, expires on time even while this node is down. For any other value, the countdown pauses
-   * while this machine is suspended.
+   * key is set again. The countdown continues while the node restarts, and while the machine is
+   * suspended. A lasting value, which outlives its writer, expires on time even while this node is
+   * down.
    */
   readonly ttlMs?: number | undefined
   /**
@@ -109,8 +109,22 @@ export interface RoundTripOptions extends WaitOptions {
 /** Options for `Node.leader`. */
 export interface LeaderOptions {
   /**
-   * The total number of servers in the cluster. There is a leader only while a majority of them are
-   * alive and publish the channel. Default: no quorum is required.
+   * The most processes that ever publish the channel at once, including the extra one of a rolling
+   * update. There is a leader only while a majority of that number are alive. If the number is too
+   * low, both sides of a partition can have a leader. Default: no majority is required.
+   */
+  readonly servers?: number | undefined
+}
+
+/** Options for `Node.lead`. */
+export interface LeadOptions extends LeaderOptions, WaitOptions {}
+
+/** Options for `Node.settled`. */
+export interface SettledOptions extends WaitOptions {
+  /**
+   * The most processes that ever run at once, as for `leader`. A majority of that number, including
+   * this node, must confirm the writes. A process counts if it is connected directly, and publishes
+   * one of the channels that this node publishes. Default: no majority is required.
    */
   readonly servers?: number | undefined
 }
@@ -150,6 +164,10 @@ export const startOptionTypes: OptionTypes<StartOptions> = {
 }
 export const stopOptionTypes: OptionTypes<StopOptions> = { returnMs: aNumber, handOverMs: aNumber }
 export const leaderOptionTypes: OptionTypes<LeaderOptions> = { servers: aNumber }
+export const majorityOptionTypes: OptionTypes<LeadOptions & SettledOptions> = {
+  ...leaderOptionTypes,
+  ...waitOptionTypes,
+}
 export const roundTripOptionTypes: OptionTypes<RoundTripOptions> = {
   ...waitOptionTypes,
   changes: aNumber,

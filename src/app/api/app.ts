@@ -88,6 +88,7 @@ const httpStatusByErrorCode: Readonly<
   'not-running': 503,
   aborted: 503,
   'peer-unreachable': 504,
+  'no-majority': 503,
   'limit-reached': 507,
   'not-kept': 507,
 }
