@@ -5,7 +5,12 @@
  * @packageDocumentation
  */
 
-export { entityIdOf, VirtualCluster, type VirtualServer } from './testing/virtual-cluster.ts'
+export {
+  entityIdOf,
+  VirtualCluster,
+  type VirtualServer,
+  type VirtualServers,
+} from './testing/virtual-cluster.ts'
 export { seededRandom, VirtualClock } from './testing/virtual-clock.ts'
 export type { VirtualLan } from './testing/virtual-lan.ts'
 export type { LineOptions, VirtualLine } from './testing/virtual-line.ts'

@@ -61,7 +61,7 @@ describe('the health of a node, as an application reads it', () => {
 
   test('counts no alarm for a single node, which still emits the event "unheard"', async () => {
     const cluster = new FaithfulCluster({ seed: 1 })
-    const [{ node }] = (await cluster.add(1)) as ThreeServers
+    const [{ node }] = await cluster.add(1)
     const kinds: string[] = []
     node.addEventListener('alarm', ({ detail }) => kinds.push(detail.kind))
     await cluster.pass(60_000)
@@ -187,13 +187,12 @@ describe('the alarm for a firewall', () => {
 describe('invariant 20: there is no alarm', () => {
   test('for a clone that has been given its own entity ID', async () => {
     const cluster = new FaithfulCluster({ seed: 1 })
-    const [original, clone] = (await cluster.add(2, { entityId: entityIdOf(1) })) as ThreeServers
+    const [original, clone] = await cluster.add(2, { entityId: entityIdOf(1) })
     clone.node.standBy(true)
     await cluster.pass(5000)
 
     await clone.stop({ returnMs: 5000 })
-    Object.assign(clone.options, { entityId: entityIdOf(2) })
-    await clone.start()
+    await clone.start({ entityId: entityIdOf(2) })
     await cluster.pass(10_000)
     expect([original, clone].flatMap(conditionsOn)).toEqual([])
   })
@@ -302,5 +301,25 @@ describe('a server and a standby pair, with their bridges', () => {
     await standby.asterisk.start()
     await cluster.pass(10_000)
     expect([single, active, standby].flatMap(conditionsOn)).toEqual([])
+  })
+})
+
+describe('the condition many-writers', () => {
+  test('names the channel once very many processes have written to it', async () => {
+    const cluster = new FaithfulCluster({ seed: 1 })
+    const [server] = await cluster.add(1, { channels: ['shared_db'] })
+    const findCondition = () => server.node.conditions().find(({ kind }) => kind === 'many-writers')
+    expect(findCondition()).toBeUndefined()
+
+    await server.stop()
+    for (let script = 0; script <= 50_000; script += 1) {
+      server.disk.set(`retired/shared_db/script${script}/1`, [`script${script}`, 1, 1])
+    }
+    await server.start()
+
+    expect(findCondition()).toMatchObject({
+      severity: 'maintenance',
+      message: expect.stringMatching(/written to shared_db.* A script/),
+    })
   })
 })

@@ -1,4 +1,5 @@
 import { createNode } from 'lampfield'
+import type { VirtualServer } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
 import { changeResponses, failSyncs } from '../../support/sync-faults.ts'
 import { addServers, FaithfulCluster, startVirtualCluster } from '../../support/virtual-cluster.ts'
@@ -158,5 +159,82 @@ describe('settled', () => {
     await writer.stop()
 
     expect(await cluster.letRun(outcome)).toMatchObject({ code: 'not-running' })
+  })
+})
+
+describe('settled with a number of servers', () => {
+  const options = { channels: ['shared_db'] } as const
+
+  async function outcomeOf({ cluster, node }: VirtualServer, servers: number): Promise<string> {
+    await node.set('shared_db', 'site/mode', 'night')
+    let outcome: string | undefined
+    node.settled({ servers }).then(
+      () => (outcome = 'confirmed'),
+      ({ code }) => (outcome = code),
+    )
+    await cluster.waitFor(() => outcome !== undefined, 60_000)
+    return outcome!
+  }
+
+  test('resolves on the side of the majority, and rejects on the other', async () => {
+    const [cluster, a, b, c] = await startVirtualCluster(3, options)
+    await cluster.pass(5000)
+
+    cluster.hub.partition([c.name])
+
+    expect(await outcomeOf(c, 3)).toBe('no-majority')
+    expect(await outcomeOf(a, 3)).toBe('confirmed')
+    expect(b.node.explain('shared_db', 'site/mode').entries).toMatchObject([{ name: a.name }])
+    expect(await cluster.letRun(c.node.settled())).toMatchObject({ agreed: false })
+  })
+
+  test('does not count a server that only reads', async () => {
+    const [cluster, writer] = await startVirtualCluster(1, options)
+    await cluster.add(1, { channels: [{ channel: 'shared_db', publish: false }] })
+    await cluster.pass(5000)
+
+    expect(await outcomeOf(writer, 3)).toBe('no-majority')
+  })
+
+  test('waits through an outage that is too short to lose the majority', async () => {
+    const [cluster, a, b] = await startVirtualCluster(2, options)
+    await cluster.pass(5000)
+
+    cluster.hub.partition([a.name])
+    cluster.clock.after(1200, () => cluster.hub.heal())
+
+    expect(await outcomeOf(a, 3)).toBe('confirmed')
+    expect(b.node.get('shared_db', 'site/mode')).toBe('night')
+  })
+
+  test('rejects if the majority is behind a relay, and so cannot confirm anything', async () => {
+    const cluster = new FaithfulCluster({ seed: 1 })
+    for (const name of ['server2', 'server3']) cluster.hub.line([name], { nat: true })
+    const [, branch] = await cluster.add(3, { ...options, peers: ['server1'] })
+    await cluster.pass(10_000)
+
+    expect(await outcomeOf(branch, 3)).toBe('confirmed')
+    expect(await outcomeOf(branch, 4)).toBe('no-majority')
+  })
+
+  test('rejects if the other server ignores this one for its entry limit', async () => {
+    const [cluster, writer] = await startVirtualCluster(1, options)
+    for (let number = 0; number < 1500; number += 1) {
+      await writer.node.set('shared_db', `desk/${number}`, 'taken')
+    }
+    await cluster.add(1, { ...options, entriesMax: 1000 })
+    await cluster.pass(10_000)
+
+    expect(await outcomeOf(writer, 3)).toBe('no-majority')
+  })
+
+  test('rejects with not-running if the node stops first', async () => {
+    const [cluster, a] = await startVirtualCluster(2, options)
+    await cluster.pass(5000)
+
+    cluster.hub.partition([a.name])
+    cluster.clock.after(100, () => void a.node.stop({ handOverMs: 0 }))
+
+    expect(await outcomeOf(a, 3)).toBe('not-running')
   })
 })
