@@ -27,7 +27,8 @@ export class RefusedDialplans {
     const route = /^\/(db\/[\w-]{1,40}|(where|db|api)\b)/.exec(url)?.[0]
     if (!isFromAsterisk || route === undefined) return
 
-    const kind = `${method} ${route}`
+    // A pickup and a call use the same route, but each has a dialplan of its own.
+    const kind = `${method} ${route}${/[?&]ringing=/.test(url) ? '?ringing' : ''}`
     this.#refusedAt.delete(kind)
     if (outcome === 'refused') this.#refusedAt.set(kind, this.clock.now())
 

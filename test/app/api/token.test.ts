@@ -98,6 +98,15 @@ describe('a refused dialplan', () => {
     await expect.poll(alarm).toBeUndefined()
   })
 
+  test('for pickup is not hidden by a call that succeeds', async () => {
+    await statusOf('/where/PJSIP/100?ringing=true', undefined, asterisk)
+    await statusOf('/where/PJSIP/100', readToken(), asterisk)
+    await expect.poll(alarm).toContain('(GET /where?ringing)')
+
+    await statusOf('/where/PJSIP/101?ringing=true', readToken(), asterisk)
+    await expect.poll(alarm).toBeUndefined()
+  })
+
   test('is forgotten after an hour', async () => {
     await statusOf('/db/desk/104', 'wrong', asterisk)
     await expect.poll(alarm).toContain('(GET /db/desk)')

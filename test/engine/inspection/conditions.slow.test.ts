@@ -4,11 +4,12 @@
  */
 import type { MemberEvent, Node } from 'lampfield'
 import { entityIdOf, type VirtualServer } from 'lampfield/testing'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { findRemoteAsteriskProblems } from '../../../src/pbx/bridge/problems.ts'
 import { sleep } from '../../../src/engine/clock.ts'
 import { silentLog } from '../../../src/engine/log.ts'
 import { isWarning } from '../../../src/engine/model/condition.ts'
+import { VirtualNetwork } from '../../../src/testing/virtual-network.ts'
 import { VirtualSite } from '../../support/bridge/virtual-site.ts'
 import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
 import { pbxConditionKinds } from '../../../src/pbx/states/conditions.ts'
@@ -118,6 +119,34 @@ describe('invariant 21: the alarm for a dead server', () => {
       expect(calls.at(-1)).toBe('server-dead over server3')
     },
   )
+})
+
+describe('the alarm of an isolated server', () => {
+  test('is not over after a restart while the name of its peer is being looked up', async (t) => {
+    const cluster = new FaithfulCluster({ seed: 1 })
+    const [branch, office] = await addServers(cluster, 2, { mdns: false, peers: ['10.0.0.2:4001'] })
+    await cluster.pass(5000)
+    await branch.stop()
+    office.kill({ power: true })
+
+    // Two silent name servers take this long to time out.
+    const lookUp = vi.spyOn(VirtualNetwork.prototype, 'lookUp').mockImplementation(async () => {
+      await sleep(cluster.clock, 20_000)
+      throw new Error('the name servers are silent')
+    })
+    t.onTestFinished(() => lookUp.mockRestore())
+    Object.assign(branch.options, { peers: ['office.example'] })
+    const { calls, watch } = createAlarmRecorder()
+    for (let starts = 0; starts < 2; starts += 1) {
+      await branch.start({ waitForJoin: false }, watch)
+      await cluster.pass(40_000)
+      await branch.stop({ returnMs: 5000 })
+    }
+
+    expect(calls.filter((call) => call.startsWith('alone'))).toEqual(
+      Array(2).fill('alone begun server1'),
+    )
+  })
 })
 
 describe('the alarm for a firewall', () => {
@@ -273,6 +302,28 @@ describe('a server and a standby pair, with their bridges', () => {
     await cluster.pass(20_000)
     expect(calls.join()).not.toContain('remote-asterisk')
   })
+
+  test.each(['returns', 'is forgotten'])(
+    'keep the alarm of a stopped Asterisk whose node stops too, until the server %s',
+    async (end) => {
+      const { cluster, single, active, start, calls } = await startSites()
+      single.asterisk.kill()
+      await cluster.pass(10_000)
+      calls.length = 0
+      await single.stopNode()
+      await cluster.pass(60_000)
+      expect(calls.join()).not.toContain('remote-asterisk')
+
+      if (end === 'returns') {
+        await single.asterisk.start()
+        await start(single)
+      } else {
+        await cluster.letRun(active.node.forget(single.server.name))
+      }
+      await cluster.pass(10_000)
+      expect(conditionsOn(active)).toEqual([])
+    },
+  )
 
   test.each([
     ['reports nothing', 170_000, ({ asterisk }: VirtualSite) => asterisk.withdrawPublications()],

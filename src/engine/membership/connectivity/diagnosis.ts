@@ -134,6 +134,13 @@ export class ConnectivityDiagnosis {
     )
   }
 
+  /** Whether this node has no live peer, and it is too early to say whether it is isolated. */
+  get isInconclusive(): boolean {
+    const { memberlist, seeds, clock } = this.options
+    if (memberlist.live().length > 1) return false
+    return clock.now() < this.#graceEndsAt || seeds.progress() !== 'tried'
+  }
+
   isolation(): Isolation {
     const { memberlist, seeds, network, clock, isMdnsEnabled } = this.options
     const now = clock.now()
