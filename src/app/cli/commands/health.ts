@@ -92,10 +92,10 @@ export function fetchBridgeStatus(client: ApiClient): Promise<BridgeStatus | und
 export async function inspectSetup(
   node: NodeInfo,
   bridge: BridgeStatus | undefined,
-  { options, terminal }: CommandContext,
+  { client, options, terminal }: CommandContext,
 ): Promise<{ conditions: Condition[]; unchecked: readonly string[] }> {
   const { findSetupAdvice } = await import('./on-demand.ts')
-  const { symptoms, unchecked } = await findSetupAdvice(bridge, options, terminal.env)
+  const { symptoms, unchecked } = await findSetupAdvice(client, bridge, options, terminal.env)
   if (options.node === undefined) symptoms.push(...findPendingRestart(node))
 
   const conditions = symptoms.map(({ kind, subject = '', severity, message, remedy }) => ({

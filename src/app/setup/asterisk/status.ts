@@ -26,6 +26,7 @@ import { readHints } from './inspect/dialplan.ts'
 import { IncompleteListingError } from './inspect/listing.ts'
 import { LogTail } from './inspect/logs.ts'
 import { NodeConf } from './inspect/node-conf.ts'
+import { undefinedIfUnavailable } from './inspect/running-node.ts'
 import { planSetup, type SetupPlan } from './plan/plan.ts'
 import { inspectAsterisk } from './inspect/running-asterisk.ts'
 
@@ -61,7 +62,7 @@ export async function readAsteriskStatus(
   if (flags['node'] !== undefined) return client.asterisk()
   const status = await client.asterisk<BridgeStatus>().catch(async (error: unknown) => {
     if (!(error instanceof LampfieldError)) throw error
-    const { problems, unchecked } = await diagnose(undefined, flags, env)
+    const { problems, unchecked } = await diagnose(client, undefined, flags, env)
     const causes = [...problems, ...unchecked]
     throw causes.length === 0 ? error : new CommandError([error.message, ...causes].join('\n'))
   })
@@ -72,7 +73,7 @@ export async function readAsteriskStatus(
   // Look for connection problems and misspelled hints concurrently. If Asterisk hangs, the user
   // then waits for one console timeout instead of two.
   const [connection, hints] = await Promise.all([
-    diagnose(status, flags, env),
+    diagnose(client, status, flags, env),
     tryInspect(status, async () => {
       const { settings } = new NodeConf(flags, env)
       return checkHintSpelling(await readHints(consoleTimeoutMs), settings)
@@ -88,6 +89,7 @@ export async function readAsteriskStatus(
  * status`, for example that the setup must run again.
  */
 export async function findSetupAdvice(
+  client: ApiClient,
   status: BridgeStatus | undefined,
   flags: Flags,
   env: NodeJS.ProcessEnv,
@@ -103,7 +105,7 @@ export async function findSetupAdvice(
   }
 
   const [setup, corosync] = await Promise.all([
-    diagnose(status, flags, env),
+    diagnose(client, status, flags, env),
     diagnoseCorosync(status),
   ])
   return {
@@ -150,6 +152,7 @@ function diagnoseCorosync(status: BridgeStatus): Promise<Inspection> {
 }
 
 function diagnose(
+  client: ApiClient,
   status: BridgeStatus | undefined,
   flags: Flags,
   env: NodeJS.ProcessEnv,
@@ -158,7 +161,7 @@ function diagnose(
     const nodeConf = new NodeConf(flags, env)
     if (status !== undefined && isConfOfOtherNode(nodeConf, status, flags, env)) return []
 
-    return diagnoseConnection(status, nodeConf).catch((error: unknown) => {
+    return diagnoseConnection(client, status, nodeConf).catch((error: unknown) => {
       // The setup has run here, so Asterisk is installed, but in an unusual directory.
       const isInstalled = error instanceof AsteriskNotFoundError && nodeConf.isSetUp
       throw isInstalled ? new CommandError('the program asterisk is not in PATH') : error
@@ -199,6 +202,7 @@ function describeFailedInspection(error: unknown, status: BridgeStatus | undefin
 }
 
 async function diagnoseConnection(
+  client: ApiClient,
   status: BridgeStatus | undefined,
   nodeConf: NodeConf,
 ): Promise<string[]> {
@@ -209,7 +213,8 @@ async function diagnoseConnection(
 
   const running = await inspectAsterisk(consoleTimeoutMs)
   const plan = await planSetup(running, nodeConf, { boundAddress: status?.sipListen })
-  const steps = describeNeededSteps(plan, nodeConf, { isHealthy })
+  const areTrunksRight = isHealthy && !(await hasWrongTrunkLamp(client, plan, nodeConf))
+  const steps = describeNeededSteps(plan, nodeConf, { isHealthy, areTrunksRight })
   // A file that this user cannot write is no problem while no change is needed.
   const harmlessBlockers = steps.length === 0 ? plan.draft.blockers : []
   const blockers = plan.findings.blockers.filter((blocker) => !harmlessBlockers.includes(blocker))
@@ -231,17 +236,37 @@ async function diagnoseConnection(
   ]
 }
 
+/** A trunk that was added or removed since the setup matters only if another server has that device. */
+async function hasWrongTrunkLamp(
+  client: ApiClient,
+  { settings: { trunk: planned = [] } }: SetupPlan,
+  { settings: { trunk: listed = [] } }: NodeConf,
+): Promise<boolean> {
+  for (const device of [...planned, ...listed]) {
+    if (planned.includes(device) && listed.includes(device)) continue
+    const entries = (await undefinedIfUnavailable(client.explain('device_state', device)))?.entries
+    if (entries?.some(({ status, counted }) => counted && status !== 'self')) return true
+  }
+  return false
+}
+
 function describeNeededSteps(
   { draft, modulesToLoad }: SetupPlan,
   nodeConf: NodeConf,
-  { isHealthy }: { readonly isHealthy: boolean },
+  { isHealthy, areTrunksRight }: Readonly<Record<'isHealthy' | 'areTrunksRight', boolean>>,
 ): string[] {
-  const withoutPort = (content = ''): string => content.replace(/^(asterisk = \S+):\d+/m, '$1')
   // If the link works, ignore Asterisk's SIP port when comparing the current and the planned
   // lampfield.conf. The node learns a new port from Asterisk, so a port change is no reason to run
-  // the setup again.
+  // the setup again. The setup also rewrites its lines in its own order.
+  const essenceOf = (content = ''): string =>
+    content
+      .replace(/^(asterisk = \S+):\d+/m, '$1')
+      .split(/\r?\n/)
+      .filter((line) => line !== '' && !(areTrunksRight && line.startsWith('trunk = ')))
+      .sort()
+      .join('\n')
   const isNeeded = ({ file, before, after }: PlannedChange): boolean =>
-    !isHealthy || file !== nodeConf.file || withoutPort(before) !== withoutPort(after)
+    !isHealthy || file !== nodeConf.file || essenceOf(before) !== essenceOf(after)
 
   return [
     ...draft.changes.filter(isNeeded).map(({ file, reasons }) => `${file}: ${reasons.join('; ')}`),
