@@ -340,27 +340,43 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
     await expectStatesReplicate()
   })
 
-  fullTest('lists the hints whose spelling keeps them from showing remote states', async () => {
+  fullTest('lets hints in another letter case show local and remote states', async () => {
     const hints = ['pjsip/T2_101', 'custom:door', 'PJSIP/T2_102', 'Custom:gate']
     const lines = hints.map((hint, index) => `exten => ${index},hint,${hint}\n`)
     await resetServer({ 'extensions.conf': `[keys]\n${lines.join('')}` })
     const stateOf = (extension: number): Promise<string> =>
       server.manager.get(`EXTENSION_STATE(${extension}@keys)`)
 
-    for (const command of ['setup --dry-run', 'setup --yes', 'status']) {
-      expect(
-        (await runWithExitCode(`lampfield asterisk ${command}`)).match(/The hint .*/g),
-      ).toEqual([
-        'The hint 0@keys does not show states from other servers: write PJSIP/T2_101 instead of pjsip/T2_101.',
-        'The hint 1@keys does not show states from other servers: write Custom:door instead of custom:door.',
-      ])
-    }
-
+    expect(await runWithExitCode('lampfield asterisk setup --yes')).toMatch(/exit 0$/)
     for (const device of ['PJSIP/T2_101', 'Custom:door', 'PJSIP/T2_102', 'Custom:gate']) {
       await other.run(`lampfield set ${device} INUSE`)
     }
-    await expect.poll(() => Promise.all([2, 3].map(stateOf))).toEqual(['INUSE', 'INUSE'])
-    expect(await Promise.all([0, 1].map(stateOf))).not.toContain('INUSE')
+    await expect.poll(() => Promise.all([0, 1, 2, 3].map(stateOf))).toEqual(Array(4).fill('INUSE'))
+
+    await other.run('lampfield set Custom:door NOT_INUSE')
+    await server.console('devstate change Custom:door RINGING')
+    await expect.poll(() => stateOf(1)).toBe('RINGING')
+    expect(await runWithExitCode('lampfield asterisk status')).not.toContain('Hints')
+
+    await server.console('dialplan add extension 4,hint,Pjsip/T2_101 into keys')
+    expect(await runWithExitCode('lampfield asterisk status')).toContain('begin with Pjsip/ do not')
+
+    await server.run('systemctl stop lampfield')
+    await server.console('devstate change Custom:door BUSY')
+    await expect.poll(() => stateOf(1)).toBe('BUSY')
+  })
+
+  fullTest('asks to run again for a new trunk only if another server has its name', async () => {
+    await resetServer({ 'pjsip.conf': udp })
+    await server.run('lampfield asterisk setup --yes')
+    await server.run(`set -f; printf '%s\\n' [carrier] type=endpoint aors=carrier [carrier] type=aor \\
+      contact=sip:127.0.0.9 >>/etc/asterisk/pjsip.conf`)
+    await server.console('module reload res_pjsip.so')
+    const status = (): Promise<string> => runWithExitCode('lampfield asterisk status')
+    await expect.poll(status).toMatch(/exit 0$/)
+
+    await other.run('lampfield set PJSIP/carrier INUSE')
+    await expect.poll(status).toContain('set "trunk = PJSIP/carrier"')
   })
 
   fullTest('reports a masquerading rule that rewrites loopback', async (t) => {

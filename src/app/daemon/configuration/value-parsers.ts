@@ -73,6 +73,13 @@ export function parseDeviceName(text: string): string {
   return text
 }
 
+export function parseDevicePrefix(text: string): string {
+  if (!/^\w+[/:]$/.test(text)) {
+    throw invalidArgument(`"${text.slice(0, 64)}" is not a device prefix such as pjsip/ or custom:`)
+  }
+  return text
+}
+
 export function parsePattern(text: string): string {
   const errorMessage = nameErrorMessage(text)
   if (errorMessage !== undefined) {

@@ -5,6 +5,7 @@
 import type { BridgeStatus } from '../../../pbx/bridge/bridge.ts'
 import { formatProblemsFor } from '../../../pbx/bridge/problems.ts'
 import { formatAddress } from '../../../pbx/bridge/settings.ts'
+import { DeviceFilter } from '../../../pbx/bridge/state/device-context.ts'
 import type { ApiClient } from '../../api/client/client.ts'
 import type { Symptom } from '../../../engine/model/condition.ts'
 import { LampfieldError, messageOf } from '../../../engine/model/error.ts'
@@ -75,8 +76,9 @@ export async function readAsteriskStatus(
   const [connection, hints] = await Promise.all([
     diagnose(client, status, flags, env),
     tryInspect(status, async () => {
-      const { settings } = new NodeConf(flags, env)
-      return checkHintSpelling(await readHints(consoleTimeoutMs), settings)
+      const { settings, isSharedSwitch } = new NodeConf(flags, env)
+      const filter = new DeviceFilter(settings, isSharedSwitch)
+      return checkHintSpelling(await readHints(consoleTimeoutMs), filter)
     }),
   ])
   const problems = [...connection.problems, ...hints.problems, ...nodeProblems]

@@ -57,6 +57,10 @@ export class LocalDevices {
     return records.filter(({ observed }) => observed !== undefined).length
   }
 
+  observedStateOf(device: string): DeviceState | undefined {
+    return this.#ledger.get(device).observed
+  }
+
   /** Returns the states that were copied from Asterisk, to be saved across a planned restart. */
   snapshot(): DeviceStates {
     return [...this.#ownership.copiedStates]
@@ -84,9 +88,8 @@ export class LocalDevices {
     const owner = this.#ownership.ownerOf(device)
     const state = reportedStateOf(device, report)
     if (!filter.allowsInbound(device)) {
-      if (owner !== 'asterisk' && filter.allowsOutbound(device)) {
-        this.#recordObservedState(device, state)
-      }
+      const isNeeded = owner !== 'asterisk' || Boolean(filter.settings.hintPrefix?.length)
+      if (isNeeded && filter.allowsOutbound(device)) this.#recordObservedState(device, state)
       return logReport(log, device, report.value, { kind: 'ignored', rule: 'filtered' })
     }
 
