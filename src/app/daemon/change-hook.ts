@@ -2,8 +2,6 @@
  * Implements the `on_change` hook, a user's program that runs when a device state or a mailbox
  * changes. This file decides which changes trigger the program, and in what order.
  */
-import { join } from 'node:path'
-import { RestartFile } from '../../pbx/bridge/storage/restart-file.ts'
 import { allSettledOrAborted } from '../../engine/abort.ts'
 import type { Log } from '../../engine/log.ts'
 import type { Node } from '../../engine/node.ts'
@@ -12,30 +10,12 @@ import { messageOf } from '../../engine/model/error.ts'
 import { createGlobMatcher } from '../../engine/model/name.ts'
 import type { Settings } from './configuration/settings.ts'
 import type { HookRunner } from './hook-runner.ts'
+import { HookStates } from './hook-states.ts'
 
 /**
  * Maximum number of keys with a change waiting for the hook. Changes to further keys are dropped.
  */
 const maxPendingChanges = 10_000
-
-/**
- * Maps a channel and a key, such as `device_state PJSIP/100`, to that key's state as it is passed
- * to the hook program.
- */
-type StatesById = Map<string, string>
-
-/**
- * The state last passed to the hook program for each key. If the program was interrupted while
- * handling a change, the states before and after that change are both listed, because either may be
- * in effect.
- */
-type ReportedStates = Map<string, readonly string[]>
-
-/**
- * The form in which one key's last reported states are saved to disk across a restart. Older
- * releases read only the first state.
- */
-type ReportedStatesTuple = readonly [id: string, ...states: string[]]
 
 interface PendingChange {
   readonly before: string
@@ -43,22 +23,18 @@ interface PendingChange {
   readonly isInitial: boolean
 }
 
-type HookPhase =
-  /**
-   * The node has just started and is receiving the cluster's existing states. The hook runs for
-   * each of them, with `LAMPFIELD_INITIAL=1`.
-   */
-  | { readonly kind: 'starting' }
-  /**
-   * The node has just restarted and is receiving the cluster's existing states. The hook does not
-   * run yet. Once all states have arrived, they are compared with `saved`, the states from before
-   * the restart.
-   */
-  | { readonly kind: 'resuming'; readonly saved: ReportedStates | undefined }
-  | { readonly kind: 'running' }
+/**
+ * - `created`: the node has not locked its data directory yet, so nothing may be saved there.
+ * - `joining`: the node is receiving the cluster's states. Its own may be stale, so no hook runs.
+ * - `running`: every change runs the hook.
+ * - `stopping`: the changes that a shutdown causes are ignored.
+ * - `stopped`: a hook that ends now was killed, so its effect is unknown.
+ */
+type HookPhase = 'created' | 'joining' | 'running' | 'stopping' | 'stopped'
 
+/** A key is identified by its channel and its name, as in `device_state PJSIP/100`. */
 export class ChangeHook {
-  readonly #restartFile: RestartFile<readonly ReportedStatesTuple[]>
+  readonly #states: HookStates
   /**
    * For each key, the change that is waiting to be passed to the hook program. If the key changes
    * again meanwhile, the two changes are merged.
@@ -68,8 +44,13 @@ export class ChangeHook {
    * The running hook processes, by key. A key has at most one process at a time, so that its
    * changes are reported in order.
    */
-  readonly #running = new Map<string, PendingChange & { readonly finished: Promise<void> }>()
-  #phase: HookPhase = { kind: 'starting' }
+  readonly #running = new Map<
+    string,
+    { readonly isInitial: boolean; readonly finished: Promise<void> }
+  >()
+  #phase: HookPhase = 'created'
+  /** Whether the hook has yet to be queued for the unchanged states, as after a reboot. */
+  #areInitialRunsDue = false
   #mayRun = false
   #settings: Settings['hooks'] | undefined
   #matchesPattern: (key: string) => boolean = () => false
@@ -80,30 +61,29 @@ export class ChangeHook {
     dataDirectory: string,
     private readonly log: Log,
   ) {
-    this.#restartFile = new RestartFile({
-      path: join(dataDirectory, 'hook-states'),
-      describeFailure: () => 'on_change will miss the changes that happen during this restart',
-      log,
-    })
+    this.#states = new HookStates(dataDirectory, log)
 
     node.addEventListener('change', ({ detail: { channel, key, before, after } }) => {
-      if (this.#phase.kind === 'resuming') return
-      const isInitial = this.#phase.kind === 'starting'
+      if (this.#phase !== 'running' || !isEventChannel(channel)) return
       this.#enqueue(`${channel} ${key}`, {
         before: formatArgument(before),
         after: formatArgument(after),
-        isInitial,
+        isInitial: false,
       })
     })
   }
 
-  /** Replaces the hook settings. Pass undefined to stop starting new processes. */
-  configure(settings: Settings['hooks'] | undefined): void {
+  configure(settings: Settings['hooks']): void {
+    const wasEnabled = this.#isEnabled
     this.#settings = settings
-    this.#matchesPattern = createGlobMatcher(...(settings?.pattern ?? []))
+    this.#matchesPattern = createGlobMatcher(...settings.pattern)
 
-    if (settings?.onChange === undefined) this.#pending.clear()
+    if (settings.onChange === undefined) this.#pending.clear()
     else this.runner.warnIfNotRunnable(settings.onChange)
+
+    if (this.#phase === 'running' && this.#isEnabled !== wasEnabled) {
+      this.#states.reset(this.#isEnabled ? this.#currentStates() : undefined)
+    }
   }
 
   /** Lets the hook program run. Until this call, changes are only queued. */
@@ -113,24 +93,16 @@ export class ChangeHook {
   }
 
   /**
-   * After a planned restart, loads the states that the previous process saved in `suspend`, so that
-   * changes during the restart can be detected. Call this before starting the node.
+   * Waits for the node to join the cluster, and then runs the hook for every key that has changed
+   * since the hook last ran. The wait has no limit, because a state that arrives during a slow join
+   * is old too. Call this once the node has started.
    */
-  async resume(): Promise<void> {
-    // Load the states from before the restart. There are none if the previous daemon process had no
-    // `on_change` hook configured.
-    const saved = await this.#restartFile.consume(
-      (tuples): ReportedStates => new Map(tuples.map(([id, ...states]) => [id, states])),
-    )
-    this.#phase = { kind: 'resuming', saved }
-  }
+  async catchUp({ isPlannedRestart }: { readonly isPlannedRestart: boolean }): Promise<void> {
+    await this.#states.load()
+    if (this.#phase !== 'created') return
+    this.#phase = 'joining'
+    this.#areInitialRunsDue = !isPlannedRestart || this.#states.areInitialRunsDue
 
-  /**
-   * Waits for the node to join the cluster, and then runs the hook for every key that changed
-   * during a planned restart. The wait has no limit, because a state that arrives during a slow
-   * join is old too.
-   */
-  async catchUp(): Promise<void> {
     try {
       await this.node.until((node) => node.hasJoined())
     } catch (error) {
@@ -138,58 +110,66 @@ export class ChangeHook {
       this.log.debug(`on_change no longer waits for the initial sync: ${messageOf(error)}`)
       return
     }
+    if (this.#phase !== 'joining') return
 
-    const saved = this.#phase.kind === 'resuming' ? this.#phase.saved : undefined
-    this.#phase = { kind: 'running' }
-    if (saved === undefined || this.#settings?.onChange === undefined) return
+    this.#phase = 'running'
+    if (this.#isEnabled) this.#enqueueDifferences()
+    else this.#states.reset(undefined)
+    this.#areInitialRunsDue = false
+  }
 
-    const current = this.#currentStates()
-    for (const id of new Set([...saved.keys(), ...current.keys()])) {
-      const after = current.get(id) ?? ''
-      const before = (saved.get(id) ?? ['']).find((state) => state !== after)
-      if (before !== undefined) this.#enqueue(id, { before, after, isInitial: false })
-    }
+  /** Stops starting hook processes. The changes that are still pending run after the next start. */
+  finish(): void {
+    const hasStarted = this.#phase === 'joining' || this.#phase === 'running'
+    this.#phase = hasStarted ? 'stopping' : 'stopped'
   }
 
   /**
-   * Prepares for a planned restart. Stops starting hook processes, and saves the states that the
-   * hook has been told about, so that `resume` can load them. If a hook process is still running
-   * when `deadline` aborts, its effect is unknown, so the hook runs again for that key after the
-   * restart.
+   * Waits for the running hook processes, and saves the states. If a process is still running when
+   * `deadline` aborts, the hook runs again for that key after the next start.
    */
-  async suspend(deadline: AbortSignal): Promise<void> {
-    const reportedStates = this.#reportedStates()
-    this.configure(undefined)
+  async close(deadline: AbortSignal): Promise<void> {
+    if (this.#phase !== 'stopping') return
 
     const runs = Array.from(this.#running.values(), ({ finished }) => finished)
     await allSettledOrAborted(runs, deadline)
-    for (const [id, { before, after }] of this.#running) reportedStates?.set(id, [before, after])
+    this.#phase = 'stopped'
 
-    await this.#restartFile.remove()
-    if (reportedStates === undefined) return
-    await this.#restartFile.save(
-      Array.from(reportedStates, ([id, states]): ReportedStatesTuple => [id, ...states]),
-    )
+    const unfinished = [...this.#pending.values(), ...this.#running.values()]
+    const areDue = this.#areInitialRunsDue || unfinished.some(({ isInitial }) => isInitial)
+    await this.#states.close({ areInitialRunsDue: this.#isEnabled && areDue })
   }
 
-  #reportedStates(): ReportedStates | undefined {
-    if (this.#settings?.onChange === undefined) return undefined
-    if (this.#phase.kind === 'resuming') return this.#phase.saved
-    if (this.node.status !== 'running') return undefined
+  get #isEnabled(): boolean {
+    return this.#settings?.onChange !== undefined
+  }
 
-    const states = this.#currentStates()
-    for (const [id, { before }] of this.#pending) states.set(id, before)
-    return new Map(Array.from(states, ([id, state]) => [id, [state]]))
+  #enqueueDifferences(): void {
+    const current = this.#currentStates()
+    if (!this.#states.areKnown) this.#states.reset(current)
+
+    // Real changes come first, because the queue may overflow.
+    const unchanged = new Map(current)
+    for (const id of new Set([...this.#states.ids(), ...current.keys()])) {
+      const after = current.get(id) ?? ''
+      const before = this.#states.get(id).find((state) => state !== after)
+      if (before === undefined) continue
+      unchanged.delete(id)
+      this.#enqueue(id, { before, after, isInitial: false })
+    }
+
+    if (!this.#areInitialRunsDue) return
+    for (const [id, after] of unchanged) this.#enqueue(id, { before: '', after, isInitial: true })
   }
 
   /**
    * Returns the current state of every device and mailbox. Keys that the hook's `pattern` filter
    * excludes are returned too, because the filter may be different after a restart.
    */
-  #currentStates(): StatesById {
+  #currentStates(): Map<string, string> {
     const states = new Map<string, string>()
     for (const { channel, subscribe } of this.node.channels()) {
-      if (!subscribe || !eventChannelNames.some((name) => name === channel)) continue
+      if (!subscribe || !isEventChannel(channel)) continue
       for (const [key, value] of this.node.snapshot(channel)) {
         states.set(`${channel} ${key}`, formatArgument(value))
       }
@@ -202,17 +182,21 @@ export class ChangeHook {
     const [channel, key] = splitId(id)
     const isWanted =
       this.#settings.channel.some((name) => name === channel) && this.#matchesPattern(key)
-    if (!isWanted) return
+    if (!isWanted) return this.#states.set(id, [change.after])
 
-    const pendingChange = this.#pending.get(id)
-    if (pendingChange === undefined && this.#pending.size >= maxPendingChanges) {
+    const pending = this.#pending.get(id)
+    if (pending === undefined && this.#pending.size >= maxPendingChanges) {
       this.runner.counts.hook_changes_dropped += 1
-    } else this.#pending.set(id, { ...change, before: (pendingChange ?? change).before })
+      return this.#states.set(id, [change.after])
+    }
+
+    const { before } = pending?.isInitial === false ? pending : change
+    this.#pending.set(id, { ...change, before })
     this.#runPending()
   }
 
   #runPending(): void {
-    if (!this.#mayRun) return
+    if (!this.#mayRun || this.#phase !== 'running') return
 
     const { onChange: program, concurrency = 0, timeLimitS = 0 } = this.#settings ?? {}
     for (const [id, { before, after, isInitial }] of this.#pending) {
@@ -220,18 +204,23 @@ export class ChangeHook {
       if (this.#running.has(id)) continue
 
       this.#pending.delete(id)
+      this.#states.set(id, isInitial ? [after] : [before, after])
       const args = [...splitId(id), before, after]
       const finished = this.runner
         .run({ program, args, cause: id, timeLimitS, isInitial })
         .finally(() => {
           this.#running.delete(id)
+          if (this.#phase !== 'stopped' && this.#isEnabled) this.#states.set(id, [after])
           this.#runPending()
         })
-      this.#running.set(id, { before, after, isInitial, finished })
+      this.#running.set(id, { isInitial, finished })
       this.node.runInBackground('the hook on_change', finished)
     }
   }
 }
+
+const isEventChannel = (channel: string): boolean =>
+  eventChannelNames.some((name) => name === channel)
 
 /**
  * Splits an ID such as `device_state PJSIP/100` into its channel and key. The split is at the first

@@ -100,6 +100,54 @@ describe('on_change', () => {
     await expect.poll(server.readLines).toContain('PJSIP/changes >BUSY initial')
   })
 
+  test.for(['SIGTERM', 'SIGKILL'] as const)(
+    'runs once for each state after a reboot, with the true old state (%s)',
+    async (signal, t) => {
+      await using other = createNode({
+        mdns: false,
+        listen: ['127.0.0.1:0'],
+        latestDevices: ['Custom:night'],
+      })
+      await other.start()
+      for (const lamp of ['night', 'door', 'alarm']) {
+        await other.set('device_state', `Custom:${lamp}`, 'INUSE')
+      }
+      const server = createServerWithHook(
+        t,
+        'on_change',
+        recordRunScript,
+        '[reducers]\nlatest = Custom:night',
+      )
+      const peer = ['--peer', other.addresses()[0]!]
+      const first = await server.start(...peer)
+      await expect.poll(server.readLines).toHaveLength(3)
+      // A command gives the node time to save the switch.
+      await server.runCli('check')
+      await first.stop(signal)
+
+      await other.set('device_state', 'Custom:night', 'NOT_INUSE')
+      await other.unset('device_state', 'Custom:alarm')
+      await other.set('device_state', 'Custom:new', 'BUSY')
+      await server.start(...peer)
+      await expect
+        .poll(() => server.readLines().slice(3).sort())
+        .toEqual([
+          'Custom:alarm INUSE>',
+          'Custom:door >INUSE initial',
+          'Custom:new >BUSY',
+          'Custom:night INUSE>NOT_INUSE',
+        ])
+    },
+  )
+
+  test('continues from the states that release 2.0 has saved for a restart', async (t) => {
+    const server = createServerWithHook(t, 'on_change', recordRunScript)
+    writeFileSync(join(server.data, 'hook-states'), '[["device_state Custom:door","INUSE"]]')
+    await server.start()
+
+    await expect.poll(server.readLines).toEqual(['Custom:door INUSE>'])
+  })
+
   linuxTest(
     'can leave a background job, which blocks neither the next hook nor a stop',
     async (t) => {
