@@ -286,7 +286,7 @@ const table = {
     path: `${apiRoot}/db/*`,
     summary: 'The shared value of a key',
     key: keys.value,
-    response: (s) => s.DatabaseValue,
+    response: (s) => s.VersionedValue,
   },
   putValue: {
     method: 'PUT',

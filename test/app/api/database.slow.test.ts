@@ -4,12 +4,14 @@
  */
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
+import { connect } from 'node:net'
 import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
 import { afterAll, describe, expect, test } from 'vitest'
 import { bareEnv } from '../../support/home.ts'
 import { example, root } from '../../support/manual-pages.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
-import { fetchWithToken } from '../../support/http-token.ts'
+import { fetchWithToken, httpToken } from '../../support/http-token.ts'
 
 const served = await NodeWithApi.start('alpha')
 afterAll(() => served[Symbol.asyncDispose]())
@@ -39,15 +41,24 @@ describe('a conditional write', () => {
     expect(await getValue('guarded/1')).toBe('a')
 
     const tag = await fetchTag()
+    expect(await (await send('GET', '')).json()).toMatchObject({ version: tag.slice(1, -1) })
     expect((await send('DELETE', '', { 'if-match': `W/${tag}` })).status).toBe(204)
     expect((await send('PUT', 'value=b', { 'if-match': tag })).status).toBe(412)
   })
 
   test('succeeds only once if several clients send it at the same moment', async () => {
     await served.client.putValue('guarded/1', 'a')
-    const headers = { 'if-match': await fetchTag() }
-    const responses = await Promise.all([1, 2, 3].map((n) => send('PUT', `value=${n}`, headers)))
-    expect(responses.filter(({ ok }) => ok)).toHaveLength(1)
+    const headers = `host: alpha\r\nauthorization: Bearer ${httpToken}\r\nif-match: ${await fetchTag()}`
+    const requests = ['keep-alive', 'keep-alive', 'close'].map(
+      (connection, n) =>
+        `PUT /api/v1/db/guarded/1?value=${n} HTTP/1.1\r\n${headers}\r\nconnection: ${connection}\r\n\r\n`,
+    )
+
+    // Pipelined in one packet, the requests reach their handlers in the same turn of the event loop.
+    const socket = connect(Number(new URL(served.url).port), '127.0.0.1')
+    socket.write(requests.join(''))
+    const statuses = (await text(socket)).match(/(?<=HTTP\/1\.1 )\d+/g)
+    expect(statuses).toEqual(['204', '412', '412'])
     await served.client.deleteValue('guarded/1')
   })
 })
@@ -62,7 +73,11 @@ describe('shared values over HTTP', () => {
     expect((await served.client.values('AMPUSER')).map(({ key }) => key)).toEqual([
       'AMPUSER/104/name',
     ])
-    expect(await served.client.value('AMPUSERS/1')).toEqual({ key: 'AMPUSERS/1', value: '' })
+    expect(await served.client.value('AMPUSERS/1')).toEqual({
+      key: 'AMPUSERS/1',
+      value: '',
+      version: expect.any(String),
+    })
     await postValue('AMPUSER/104/name', '')
     expect(await getValue('AMPUSER/104/name')).toBe('')
     expect(await served.client.deleteValue('AMPUSER/104/name')).toBe(false)

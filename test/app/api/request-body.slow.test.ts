@@ -113,7 +113,11 @@ describe('the value in a request', () => {
 
   test('null for ttlMs means no expiry', async () => {
     await put('{"value":"x","ttlMs":null}')
-    expect(await served.client.value('a/b')).toEqual({ key: 'a/b', value: 'x' })
+    expect(await served.client.value('a/b')).toEqual({
+      key: 'a/b',
+      value: 'x',
+      version: expect.any(String),
+    })
   })
 
   test('null for a message count is treated as missing, not as 0', async () => {

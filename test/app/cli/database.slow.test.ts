@@ -471,7 +471,10 @@ describe('the expiry time of a value', () => {
       { key: 'desk/104', value: '5001' },
       visitor,
     ])
-    expect(await served.client.value('visitor/1')).toEqual(visitor)
+    expect(await served.client.value('visitor/1')).toEqual({
+      ...visitor,
+      version: expect.any(String),
+    })
     expect(await (await fetchWithToken(`${served.url}/api/v1/db?expiring=true`)).json()).toEqual([
       visitor,
     ])

@@ -197,7 +197,7 @@ export function httpPage({ paths }: any): string {
     wrap(`A body is JSON or form data, in UTF-8 or in the \`charset\` of its \`Content-Type\`. A body that is declared as Latin-1 but is valid
       UTF-8 is read as UTF-8. An empty body, and \`null\` for an optional parameter, are the same as none. Send a shared value as a string:
       a number that would be rounded is refused.`),
-    wrap(`\`GET /api/v1/db/{name}\` returns an \`ETag\`. Send it as \`If-Match\` when you set or delete that key, and the node responds with 412
+    wrap(`\`GET /api/v1/db/{name}\` returns an \`ETag\`, which the body repeats as \`version\`. Send it as \`If-Match\` when you set or delete that key, and the node responds with 412
       if it has received another write in the meantime. With \`If-None-Match: *\`, it responds with 412 if the key exists. Each node checks
       its own copy, so of two simultaneous writes on different servers, the later one still wins.`),
     routes.join('\n'),

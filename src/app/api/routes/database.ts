@@ -8,6 +8,8 @@ import type { Node } from '../../../engine/node.ts'
 import { anObject } from '../../../engine/model/arguments.ts'
 import { maxTtlDays, maxTtlMs } from '../../../engine/model/crdt/version.ts'
 import { invalidArgument, type LampfieldError } from '../../../engine/model/error.ts'
+import { maxNameBytes, nameErrorMessage } from '../../../engine/model/name.ts'
+import { databaseKeyErrorMessage, databaseValueErrorMessage } from '../../../pbx/states/database.ts'
 import { isCallTargetKey } from '../../../pbx/states/user-features.ts'
 import { parseValueFields, type RequestFields } from './request-body.ts'
 import { BulkWriter, importLimits, isInFamily, type ProgressReporter } from './database-bulk.ts'
@@ -27,6 +29,13 @@ async function putValue(
   key: string,
   { value, ttlMs, expiresAt }: QueryOf<'putValue'>,
 ): Promise<void> {
+  // The node checks the same, but its messages name the channel, which only developers know.
+  const errorMessage =
+    databaseKeyErrorMessage(key) ??
+    nameErrorMessage(key, maxNameBytes, 'key') ??
+    databaseValueErrorMessage(value)
+  if (errorMessage !== undefined) throw invalidArgument(errorMessage)
+
   if (isCallTargetKey(key)) {
     const [family] = key.split('/')
     throw invalidArgument(
@@ -61,8 +70,10 @@ export function databaseHandlers({ node }: RouteDependencies) {
     getValue({ params: { '*': key } }, reply) {
       const { value, expiresAt } = node.explain(channel, key)
       if (typeof value === 'string') {
-        reply.header('etag', `"${entityTagOf(node, key)}"`)
-        return { key, value, ...(expiresAt !== undefined && { expiresAt }) }
+        // The body repeats the tag, because some proxies remove the header.
+        const version = entityTagOf(node, key)!
+        reply.header('etag', `"${version}"`)
+        return { key, value, ...(expiresAt !== undefined && { expiresAt }), version }
       }
       throw notFoundError(`there is no key ${key}`)
     },

@@ -3,6 +3,8 @@
  * state of a device. A PUT or DELETE changes the state that this server reports for the device, or
  * the state on all servers if the device matches the `latest` setting.
  */
+import { invalidArgument } from '../../../engine/model/error.ts'
+import { nameErrorMessage } from '../../../engine/model/name.ts'
 import { normalizeDeviceName } from '../../../pbx/states/device-name.ts'
 import { parseDeviceState } from '../../../pbx/states/device-state.ts'
 import { resolveKey, notFoundError, type Handlers, type RouteDependencies } from './route.ts'
@@ -26,6 +28,9 @@ export function deviceStateHandlers({ node }: RouteDependencies) {
 
     async setDeviceState({ params, query }) {
       const name = normalizeDeviceName(params['*'])
+      const errorMessage = nameErrorMessage(name)
+      if (errorMessage !== undefined) throw invalidArgument(errorMessage)
+
       await node.set('device_state', name, parseDeviceState(query.deviceState), {
         ttlMs: query.ttlMs,
       })

@@ -17,6 +17,7 @@ export function nodeHandlers({
   return {
     getNode() {
       const { entity, peer, name, cluster, status } = node
+      const departedServers = status === 'running' ? node.departedServers() : []
       return {
         entity,
         peer,
@@ -32,7 +33,8 @@ export function nodeHandlers({
         waitingFor: node.readiness.waitingFor,
         conditions: node.monitor.conditions(),
         missing: status === 'running' ? node.missingServers() : [],
-        departed: status === 'running' ? node.departedServers() : [],
+        departed: departedServers.map((server) => server.entity),
+        departedServers,
         page: url() ?? null,
         generatedTokenFile: generatedTokenFile() ?? null,
         problems: asterisk?.().problems ?? [],
