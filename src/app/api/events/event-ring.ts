@@ -6,8 +6,19 @@
 import type { NodeEvents } from '../../../engine/views.ts'
 import type { EventType } from '../schemas.ts'
 
-interface EventDetails extends Pick<NodeEvents, 'entry' | 'member' | 'alarm'> {
-  readonly change: NodeEvents['change'] & { readonly owner: string }
+/**
+ * Why the event of a key occurred. A `late` write was made while its server was out of contact, so
+ * the time of the event says nothing about the time of the write.
+ */
+export type Origin =
+  | { readonly kind: 'live' | 'expiry' }
+  | { readonly kind: 'late'; readonly writtenAt: number }
+
+export const liveOrigin: Origin = { kind: 'live' }
+
+interface EventDetails extends Pick<NodeEvents, 'member' | 'alarm'> {
+  readonly entry: NodeEvents['entry'] & { readonly origin: Origin }
+  readonly change: NodeEvents['change'] & { readonly owner: string; readonly origin: Origin }
   readonly owner: { readonly channel: string; readonly key: string; readonly owner: string }
 }
 
@@ -57,6 +68,7 @@ export class EventRing {
   /** For each `change` event, the server whose report decides the new value. */
   readonly #owners: string[] = []
   readonly #entryTimes: number[] = []
+  readonly #origins: Origin[] = []
   /** The number of characters in each event's key and values. */
   readonly #lengths: number[] = []
   /** Invariant: `#characterCount` is the sum of `#lengths` over the events in the buffer. */
@@ -71,14 +83,21 @@ export class EventRing {
   addChange(
     { channel, key, by, before, after }: NodeEvents['change'],
     owner: string,
+    origin: Origin,
     timeMs: number,
   ): void {
     this.#append('change', timeMs, after, channel, key, by, before)
     this.#owners[this.#slotOf(this.lastSequence)] = owner
+    this.#origins[this.#slotOf(this.lastSequence)] = origin
   }
 
-  addEntry({ channel, key, entity, value, time }: NodeEvents['entry'], timeMs: number): void {
+  addEntry(
+    { channel, key, entity, value, time }: NodeEvents['entry'],
+    origin: Origin,
+    timeMs: number,
+  ): void {
     this.#append('entry', timeMs, value, channel, key, entity, undefined, time)
+    this.#origins[this.#slotOf(this.lastSequence)] = origin
   }
 
   addOther<Type extends 'owner' | 'member' | 'alarm'>(
@@ -102,14 +121,23 @@ export class EventRing {
     const key = this.#keys[slot]!
     const entity = this.#entities[slot]!
     const value = this.#values[slot]
+    const origin = this.#origins[slot]!
 
     if (type === 'change') {
       const before = this.#previousValues[slot]
-      const detail = { channel, key, before, after: value, by: entity, owner: this.#owners[slot]! }
+      const detail = {
+        channel,
+        key,
+        before,
+        after: value,
+        by: entity,
+        owner: this.#owners[slot]!,
+        origin,
+      }
       return { type, sequence, timeMs, detail }
     }
     if (type === 'entry') {
-      const detail = { channel, key, entity, value, time: this.#entryTimes[slot]! }
+      const detail = { channel, key, entity, value, time: this.#entryTimes[slot]!, origin }
       return { type, sequence, timeMs, detail }
     }
     return { type, sequence, timeMs, detail: value } as RecordedEvent
@@ -146,6 +174,7 @@ export class EventRing {
     this.#previousValues[slot] = before
     this.#owners[slot] = ''
     this.#entryTimes[slot] = entryTime
+    this.#origins[slot] = liveOrigin
 
     // A previous value counts too, because after a deletion nothing else holds that value.
     this.#lengths[slot] = key.length + lengthOf(value) + lengthOf(before)

@@ -10,8 +10,15 @@ import type { NodeEvent } from '../../../engine/event-target.ts'
 import type { Node } from '../../../engine/node.ts'
 import type { MemberStatus, NodeEvents } from '../../../engine/views.ts'
 import { isSubscribed } from '../inspection/read-entries.ts'
-import { EventRing, type RecordedEvent, type RingLimits } from './event-ring.ts'
-import type { EventType, History as HistoryView, StreamedEvent } from '../schemas.ts'
+import { Contacts, type Outage } from './contacts.ts'
+import {
+  EventRing,
+  liveOrigin,
+  type Origin,
+  type RecordedEvent,
+  type RingLimits,
+} from './event-ring.ts'
+import type { EventType, Gap, History as HistoryView, StreamedEvent } from '../schemas.ts'
 
 /**
  * The size of the event history. A device state change produces two events: one for the entry, and
@@ -34,6 +41,7 @@ interface NamedServer {
 
 export class EventHistory {
   readonly #events: EventRing
+  readonly #contacts: Contacts
   readonly #serversByEntity = new Map<string, NamedServer>()
   /** The server whose report decides each device's state. */
   readonly #ownersByDevice = new Map<string, string>()
@@ -47,6 +55,7 @@ export class EventHistory {
     limits: RingLimits = historyLimits,
   ) {
     this.#startedAt = clock.wallMs()
+    this.#contacts = new Contacts(node, this.#startedAt)
     this.#events = new EventRing(limits, (sequence, entity) => this.#onDrop(sequence, entity))
     for (const { entity, name, status } of node.members()) this.#recordName(entity, name, status)
     const devices = isSubscribed(node, deviceChannel) ? node.snapshot(deviceChannel) : []
@@ -65,16 +74,18 @@ export class EventHistory {
     }
     recordEvents('entry', (detail, timeMs) => {
       this.#retainName(detail.entity)
-      this.#events.addEntry(detail, timeMs)
+      this.#events.addEntry(detail, this.#originOfEntry(detail), timeMs)
       if (detail.channel === deviceChannel) this.#updateOwner(detail.key, timeMs)
     })
     recordEvents('change', (detail, timeMs) => {
       this.#retainName(detail.by)
       const { channel, key, after, by } = detail
-      this.#events.addChange(detail, node.ownerOf(channel, key, after) ?? by, timeMs)
+      const owner = node.ownerOf(channel, key, after) ?? by
+      this.#events.addChange(detail, owner, this.#originOfChange(detail), timeMs)
       if (channel === deviceChannel) this.#updateOwner(key, timeMs)
     })
     recordEvents('member', (detail, timeMs) => {
+      this.#contacts.onMember(detail, timeMs)
       this.#recordName(detail.entity, detail.name, detail.to)
       this.#retainName(detail.entity)
       this.#events.addOther('member', detail, timeMs)
@@ -144,14 +155,17 @@ export class EventHistory {
    * state changed as a result.
    */
   historyOfKey(channel: string, key: string, sinceMs = 0): HistoryView {
-    const events = [...this.#events.eventsOfKey(channel, key)]
-      .filter(({ timeMs }) => timeMs >= sinceMs)
-      .map((event) => this.toStreamedEvent(event) as HistoryView['events'][number])
+    const events = [...this.#events.eventsOfKey(channel, key)].filter(
+      ({ timeMs }) => timeMs >= sinceMs,
+    )
+    // Other keys need no gaps, because their entries are withdrawn while a server is out of contact.
+    const isLasting = this.node.lastWriteOf(channel, key) !== undefined
     return {
       channel,
       key,
       since: formatIsoTime(Math.max(sinceMs, this.#startedAt, this.#events.lastDroppedAt)),
-      events,
+      events: events.map((event) => this.toStreamedEvent(event) as HistoryView['events'][number]),
+      gaps: isLasting ? this.#findGaps(events, sinceMs) : [],
     }
   }
 
@@ -172,24 +186,31 @@ export class EventHistory {
   toStreamedEvent({ type, timeMs, detail }: RecordedEvent): StreamedEvent {
     const timestamp = formatIsoTime(timeMs)
     switch (type) {
-      case 'change':
+      case 'change': {
+        const { origin, ...change } = detail
         return {
           type,
           timestamp,
-          ...detail,
+          ...change,
           before: detail.before ?? null,
           after: detail.after ?? null,
           byName: this.nameOf(detail.by),
           ownerName: this.nameOfOwner(detail.owner),
+          ...(origin.kind === 'late' && { writtenAt: formatIsoTime(origin.writtenAt) }),
+          ...(origin.kind === 'expiry' && { expired: true }),
         }
-      case 'entry':
+      }
+      case 'entry': {
+        const { origin, ...entry } = detail
         return {
           type,
           timestamp,
-          ...detail,
+          ...entry,
           value: detail.value ?? null,
           entityName: this.nameOf(detail.entity),
+          ...(origin.kind === 'late' && { writtenAt: formatIsoTime(origin.writtenAt) }),
         }
+      }
       case 'member':
         return { type, timestamp, ...detail, from: detail.from ?? null }
       case 'owner':
@@ -197,6 +218,46 @@ export class EventHistory {
       case 'alarm':
         return { type, timestamp, ...detail }
     }
+  }
+
+  #originOfEntry({ entity, value, time }: NodeEvents['entry']): Origin {
+    return value === undefined ? liveOrigin : this.#originOfWrite(entity, time)
+  }
+
+  #originOfChange({ channel, key, after }: NodeEvents['change']): Origin {
+    const write = this.node.lastWriteOf(channel, key)
+    if (write === undefined) return liveOrigin
+    if (write.hasExpired && after === undefined) return { kind: 'expiry' }
+    return this.#originOfWrite(write.entity, write.time)
+  }
+
+  #originOfWrite(entity: string, writtenAt: number): Origin {
+    return this.#contacts.isLate(entity, writtenAt) ? { kind: 'late', writtenAt } : liveOrigin
+  }
+
+  /**
+   * Returns the periods in which writes of a lasting key may have been missed. Besides the known
+   * outages, a late write reveals such a period, for example while this node was down.
+   */
+  #findGaps(events: readonly RecordedEvent[], sinceMs: number): Gap[] {
+    const outages = this.#contacts.outagesSince(sinceMs)
+    for (const { type, detail, timeMs } of events) {
+      if (type !== 'change' || detail.origin.kind !== 'late') continue
+
+      const { owner, origin } = detail
+      const isKnown = outages.some(
+        ({ entity, fromMs, toMs }) =>
+          entity === owner && fromMs <= origin.writtenAt && origin.writtenAt <= toMs,
+      )
+      if (isKnown) continue
+      outages.push({
+        entity: owner,
+        name: this.nameOfOwner(owner),
+        fromMs: -Infinity,
+        toMs: timeMs,
+      })
+    }
+    return mergeOutages(outages)
   }
 
   /** Records an `owner` event if a device has passed from one server to another. */
@@ -238,6 +299,26 @@ export class EventHistory {
       this.#serversByEntity.delete(entity)
     }
   }
+}
+
+/** Joins outages that overlap, so that a partition is one gap. Those that still last stay apart. */
+function mergeOutages(outages: readonly Outage[]): Gap[] {
+  const periods: { names: Set<string>; fromMs: number; toMs: number }[] = []
+  for (const { name, fromMs, toMs } of outages.toSorted((a, b) => a.toMs - b.toMs || 0)) {
+    const last = periods.at(-1)
+    if (last === undefined || fromMs > last.toMs || (toMs === Infinity && last.toMs !== Infinity)) {
+      periods.push({ names: new Set([name]), fromMs, toMs })
+    } else {
+      last.names.add(name)
+      last.fromMs = Math.min(last.fromMs, fromMs)
+      last.toMs = toMs
+    }
+  }
+  return periods.map(({ names, fromMs, toMs }) => ({
+    servers: [...names].sort(),
+    from: Number.isFinite(fromMs) ? formatIsoTime(fromMs) : null,
+    to: Number.isFinite(toMs) ? formatIsoTime(toMs) : null,
+  }))
 }
 
 const formatIsoTime = (ms: number): string => new Date(ms).toISOString()

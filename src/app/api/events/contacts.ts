@@ -1,0 +1,86 @@
+/**
+ * Records when this node was in contact with each server. Of the writes that a server makes while it
+ * is out of contact, this node later receives only the last one for each key.
+ */
+import type { Node } from '../../../engine/node.ts'
+import type { MemberEvent } from '../../../engine/views.ts'
+
+/** The most outages that are remembered, which is enough for five partitions of a large cluster. */
+const maxOutages = 1000
+
+/**
+ * Timestamps up to this one were not read from a clock. They make a value older than all others, as
+ * for a mailbox that a new server reports.
+ */
+const maxPlaceholderTime = 86_400_000
+
+/** A period in which a server was dead or cut off. `toMs` is infinite while the period lasts. */
+export interface Outage {
+  readonly entity: string
+  readonly name: string
+  readonly fromMs: number
+  toMs: number
+}
+
+export class Contacts {
+  /** The live servers of each entity ID, of which a pair has two, and since when any has been live. */
+  readonly #contacts = new Map<string, { readonly names: Set<string>; readonly sinceMs: number }>()
+  readonly #outages: Outage[] = []
+
+  constructor(
+    private readonly node: Node,
+    private readonly startedAt: number,
+  ) {
+    for (const { entity, name, status } of node.members()) {
+      this.onMember({ entity, name, from: undefined, to: status }, startedAt)
+    }
+  }
+
+  onMember({ entity, name, to }: MemberEvent, timeMs: number): void {
+    const contact = this.#contacts.get(entity)
+    if (to !== 'dead' && to !== 'left') {
+      if (contact === undefined) this.#beginContact(entity, name, timeMs)
+      else contact.names.add(name)
+      return
+    }
+
+    contact?.names.delete(name)
+    if (contact === undefined || contact.names.size > 0) return
+    this.#contacts.delete(entity)
+    if (to === 'dead') this.#beginOutage(entity, name, timeMs)
+  }
+
+  /** Whether a write that is arriving now was made while its server was out of contact. */
+  isLate(entity: string, writtenAt: number): boolean {
+    if (writtenAt <= maxPlaceholderTime) return false
+    if (entity === this.node.entity) return writtenAt < this.startedAt
+    return writtenAt < (this.#contacts.get(entity)?.sinceMs ?? Infinity)
+  }
+
+  /** Returns the outages that ended after `sinceMs`, and those of the servers that are still dead. */
+  outagesSince(sinceMs: number): Outage[] {
+    // A server that has been forgotten causes no event.
+    const deadEntities = new Set(
+      this.node.monitor
+        .conditions()
+        .filter(({ kind }) => kind === 'server-dead')
+        .map(({ entity }) => entity),
+    )
+    return this.#outages.filter(({ entity, toMs }) =>
+      toMs === Infinity ? deadEntities.has(entity) : toMs >= sinceMs,
+    )
+  }
+
+  #beginContact(entity: string, name: string, sinceMs: number): void {
+    this.#contacts.set(entity, { names: new Set([name]), sinceMs })
+    const outage = this.#outages.findLast((each) => each.entity === entity)
+    if (outage?.toMs === Infinity) outage.toMs = sinceMs
+  }
+
+  #beginOutage(entity: string, name: string, timeMs: number): void {
+    const members = this.node.status === 'running' ? this.node.members() : []
+    const heardAgoMs = members.find((member) => member.entity === entity)?.heardAgoMs ?? 0
+    this.#outages.push({ entity, name, fromMs: timeMs - heardAgoMs, toMs: Infinity })
+    if (this.#outages.length > maxOutages) this.#outages.shift()
+  }
+}
