@@ -39,6 +39,15 @@ export interface ApiServerOptions extends DaemonContext {
  */
 const endEventGraceMs = 100
 
+/** Does not suggest a reload, which would send a token that is in the URL again. */
+const loginHelp = `The token is missing or wrong.
+
+To log in, run "lampfield status" as root on this server, and open the URL that it shows.
+
+If the browser asks for a password, enter the token, with any user name. The token is in the file
+http.token in the node's data directory, or in the file that the setting http_token_file names.
+`
+
 interface TcpServer {
   readonly listener: HttpListener
   options: HttpOptions
@@ -263,9 +272,7 @@ function sendRefusal(request: IncomingMessage, response: ServerResponse, problem
     // A browser shows this text when its user cancels the login.
     response
       .writeHead(problem.status, { 'content-type': 'text/plain; charset=utf-8' })
-      .end(
-        'The token is missing or wrong. Reload this page, and enter the token as the password.\n',
-      )
+      .end(loginHelp)
   } else {
     response
       .writeHead(problem.status, { 'content-type': problemContentType })

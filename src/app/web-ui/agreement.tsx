@@ -14,7 +14,7 @@ import { formatTime, formatCount } from './format.ts'
 
 /**
  * Interval between automatic comparisons of all servers' states. The interval is long, because a
- * comparison syncs with every server. A change in membership or alarms triggers a comparison
+ * comparison syncs with every server. A change in membership, connections or alarms triggers a comparison
  * immediately.
  */
 const checkIntervalMs = 30_000
@@ -28,7 +28,7 @@ export function AgreementButton({ live }: { readonly live: LiveCluster }): JSX.E
   const [isOpen, setOpen] = useState(false)
   const [clickCount, setClickCount] = useState(0)
   const [retry, setRetry] = useState({ total: 0, inRow: 0 })
-  const members = live.members.map(({ peer, status }) => [peer, status])
+  const members = live.members.map(({ peer, status, connected }) => [peer, status, connected])
   const conditions = live.node?.conditions.map(({ kind, subject, severity }) => [
     kind,
     subject,

@@ -11,7 +11,7 @@ import type { Problem } from '../api/schemas.ts'
 
 /**
  * Base URL of the daemon. It is derived from the current location, so that it works behind a proxy
- * that adds a path prefix. Credentials in the URL are omitted, because `fetch` rejects them.
+ * that adds a path prefix.
  */
 const baseUrl = location.origin + location.pathname.replace(/\/[^/]*$/, '')
 
@@ -38,6 +38,9 @@ export class ConflictError extends Error {}
 /** Thrown when the daemon responds with 404. */
 export class NotFoundError extends Error {}
 
+/** Thrown when a write gets no response from the daemon, which may still have made the change. */
+export class UnknownOutcomeError extends Error {}
+
 /**
  * Sends a request to the daemon's API. Rejects with an error whose message can be shown to the
  * user.
@@ -51,6 +54,7 @@ export async function sendRequest<Id extends JsonRoute>(
   const { method, path, parameters, timeoutMs } = httpRequest
   // Send the parameters of a write as a form, because proxies limit the length of a URL.
   const isForm = method === 'PUT'
+  const NoResponseError = method === 'GET' ? Error : UnknownOutcomeError
   const signal = AbortSignal.timeout(timeoutMs)
   const response = await fetch(isForm ? baseUrl + path : urlOf(httpRequest), {
     method,
@@ -58,20 +62,26 @@ export async function sendRequest<Id extends JsonRoute>(
     body: isForm ? parameters : null,
     signal,
   }).catch((cause: unknown) => {
-    if (!signal.aborted) throw new Error('the server cannot be reached', { cause })
-    const doubt = method === 'GET' ? '' : ', and may still make the change'
-    throw new Error(`the server has not answered in time${doubt}`, { cause })
+    const reason = signal.aborted ? 'has not answered in time' : 'cannot be reached'
+    throw new NoResponseError(`the server ${reason}`, { cause })
   })
   if (response.ok) return response
   if (response.status === 401) throw new UnauthorizedError('the token was changed, so log in again')
 
   const problem = (await response.json().catch(() => undefined)) as Problem | undefined
   if (problem?.detail === undefined) {
-    throw new Error(`the reverse proxy answers with HTTP ${response.status}`)
+    const message = `the reverse proxy answers with HTTP ${response.status}`
+    throw response.status >= 500 ? new NoResponseError(message) : new Error(message)
   }
   if (response.status === 404) throw new NotFoundError(problem.detail)
   throw response.status === 412 ? new ConflictError(problem.detail) : new Error(problem.detail)
 }
+
+/** Returns a sentence for the user about an error of `sendRequest`. */
+export const describeFailure = (error: Error): string =>
+  error instanceof UnknownOutcomeError
+    ? `It is not known whether that worked, because ${error.message}.`
+    : `That failed: ${error.message}`
 
 /** Like `sendRequest`, and also reads the response. */
 export async function fetchJson<Id extends JsonRoute>(
@@ -106,7 +116,7 @@ export async function fetchStreamRefusal(timeoutMs: number): Promise<string | un
 /** The result of a request. Both fields are absent while there is no result to show yet. */
 export interface QueryResult<TData> {
   readonly data?: TData
-  readonly error?: string
+  readonly error?: Error
 }
 
 interface QueryOptions {
@@ -138,7 +148,7 @@ export function useQuery<Id extends JsonRoute>(
     let isStale = false
     fetchJson(id, request).then(
       ({ data }) => isStale || setResult({ data, resetKey }),
-      (error: Error) => isStale || setResult({ error: error.message, resetKey }),
+      (error: Error) => isStale || setResult({ error, resetKey }),
     )
     return () => void (isStale = true)
   }, [id, JSON.stringify(request), resetKey, ...refreshOn])

@@ -151,8 +151,8 @@ export class DaemonConnection {
       fetchJson('listMembers', { timeoutMs }),
     ])
     const canWrite = headers.get('lampfield-access') !== 'read'
-    const missingServers = listMissingServers(node, members)
-    for (const { entity, name } of [...missingServers, ...members]) this.#recordName(entity, name)
+    const servers = [...node.departedServers, ...listMissingServers(node, members), ...members]
+    for (const { entity, name } of servers) this.#recordName(entity, name)
     this.#updateOverview({ node, members, canWrite, lastSeenAt: Date.now() })
 
     if (performance.now() - this.#lastFetchedAt.hints > hintsPollIntervalMs) {

@@ -2,10 +2,14 @@
 import type { History } from '../api/schemas.ts'
 
 export interface HistoryLine {
+  /** When the server wrote the value. For a report, when this node received it. */
   readonly timestamp: string
   readonly server: string
   /** Null if the server has withdrawn its report. */
   readonly value: unknown
+  readonly isExpiry?: boolean
+  /** When the server wrote a report that reached this node only later. */
+  readonly since?: string | undefined
 }
 
 /**
@@ -15,7 +19,12 @@ export interface HistoryLine {
 export const listTurns = (events: History['events']): HistoryLine[] =>
   events
     .filter((event) => event.type === 'change')
-    .map(({ timestamp, ownerName, after }) => ({ timestamp, server: ownerName, value: after }))
+    .map(({ timestamp, writtenAt = timestamp, ownerName, after, expired }) => ({
+      timestamp: writtenAt,
+      server: ownerName,
+      value: after,
+      isExpiry: expired === true,
+    }))
 
 /** Lists the reports of all servers, except those that repeat the previous value of their server. */
 export function listReports(events: History['events']): HistoryLine[] {
@@ -24,6 +33,7 @@ export function listReports(events: History['events']): HistoryLine[] {
     if (event.type !== 'entry' || lastValues.get(event.entity) === event.value) return []
 
     lastValues.set(event.entity, event.value)
-    return { timestamp: event.timestamp, server: event.entityName, value: event.value }
+    const { timestamp, entityName, value, writtenAt } = event
+    return { timestamp, server: entityName, value, since: writtenAt }
   })
 }

@@ -3,11 +3,19 @@
  * positions, so that only the visible rows need to be rendered.
  */
 import { isPhone } from '../../pbx/states/device-name.ts'
+import { featureOfLamp } from '../../pbx/states/user-features.ts'
 import { groupBy } from './group-by.ts'
 import type { LiveCluster } from './live-cluster.ts'
-import { statusesOf, type PersonStatus } from './person-status.ts'
+import {
+  featureLabels,
+  hasCall,
+  isLit,
+  statusesOf,
+  type Note,
+  type PersonStatus,
+} from './person-status.ts'
 import { numberOf, technologyPrefixPattern } from './phone-book.ts'
-import type { Searchable, SearchFilter } from './search.ts'
+import { voicemailLabels, type Searchable, type SearchFilter } from './search.ts'
 import type { KeyState } from './state-store.ts'
 import type { ViewSettings } from './view.ts'
 
@@ -83,9 +91,12 @@ export function groupTiles(
   search: SearchFilter,
   view: ViewSettings,
 ): TileGroup[] {
+  const isSearching = view.search !== ''
+  const statuses = isSearching ? statusesOf(live.phoneBook.people, live.states) : []
+  const notesByNumber = new Map(statuses.map(({ person, notes }) => [person.number, notes]))
   const matching = tiles
     .filter((tile) => view.state === '' || view.state === shownStateOf(tile))
-    .filter((tile) => view.search === '' || search(toSearchable(tile, live)))
+    .filter((tile) => !isSearching || search(toSearchable(tile, live, notesByNumber)))
 
   if (view.group === 'server') {
     return [...groupBy(matching, ({ lampState }) => live.nameOf(lampState.by))].sort(compareNames)
@@ -105,14 +116,31 @@ function rankOf([, [tile]]: TileGroup): number {
 const headingOf = (tile: Tile): string =>
   tile.kind === 'person' ? 'People' : (technologyPrefixPattern.exec(tile.device)?.[1] ?? 'Other')
 
-function toSearchable(tile: Tile, live: LiveCluster): Searchable {
+const labelsOf = ({ kind, text, shortText = text }: Note): readonly string[] =>
+  kind === 'voicemail' ? [text, ...voicemailLabels] : [text, shortText]
+
+function toSearchable(
+  tile: Tile,
+  live: LiveCluster,
+  notesByNumber: ReadonlyMap<string | undefined, readonly Note[]>,
+): Searchable {
   const state = tile.lampState.value
   const server = live.nameOf(tile.lampState.by)
   const labels = tile.lampState.lastKnownAt === undefined ? [] : [lastKnownState]
-  if (tile.kind === 'device') return { names: [tile.device, tile.name], labels, server, state }
+
+  if (tile.kind === 'device') {
+    const { device, name } = tile
+    // The words that find a person also find her phones, and the lit lamp of a feature.
+    const ownerNotes = isPhone(device) ? notesByNumber.get(live.phoneBook.ownerOf(device)) : []
+    labels.push(...(ownerNotes ?? []).flatMap(labelsOf))
+    const feature = isLit(state) ? featureOfLamp(device) : undefined
+    if (feature !== undefined)
+      labels.push(...labelsOf({ kind: feature.name, ...featureLabels[feature.name] }))
+    return { names: [device, name], labels, server, state, isOnCall: hasCall(device, live.states) }
+  }
 
   const { name, number, devices } = tile.person
-  for (const { kind, text, shortText = text } of tile.notes) labels.push(kind, text, shortText)
+  labels.push(...tile.notes.flatMap(labelsOf))
 
   // A person is also found under each server that reaches one of her phones.
   const names = [name, number]
@@ -121,7 +149,7 @@ function toSearchable(tile: Tile, live: LiveCluster): Searchable {
     names.push(phone)
     if (value !== 'UNAVAILABLE') names.push(live.nameOf(by))
   }
-  return { names, labels, devices, server, state }
+  return { names, labels, devices, server, state, isOnCall: tile.isOnCall }
 }
 
 export function layOutRows(

@@ -5,6 +5,7 @@
 import type { JSX, RefObject } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 import { isPhone } from '../../pbx/states/device-name.ts'
+import { listMissingServers, listStoppedServers } from './absent-servers.ts'
 import {
   groupTiles,
   headingHeight,
@@ -83,6 +84,13 @@ export function LampPanel({
         >
           Dense
         </button>
+        <button
+          type="button"
+          id="sidebar"
+          onClick={() => onViewChange({ sidebar: view.sidebar === 'shown' ? 'hidden' : 'shown' })}
+        >
+          {view.sidebar === 'shown' ? 'Hide sidebar' : 'Show sidebar'}
+        </button>
       </div>
       <Legend
         counts={counts}
@@ -90,8 +98,35 @@ export function LampPanel({
         onChoose={(state) => onViewChange({ state })}
       />
       {lacksNames && <ImportHelp />}
+      <MissingLamps live={live} noun={view.group === 'person' ? 'people' : 'lamps'} />
       <LampGrid live={live} groups={groups} density={view.density} onChoose={onChoose} />
     </section>
+  )
+}
+
+/** The most servers that the note about missing lamps names. */
+const maxServersNamed = 4
+
+/** Names the absent servers that have no grey lamps either, as after a restart of the node. */
+function MissingLamps({
+  live: { node, members, states },
+  noun,
+}: Pick<LampPanelProps, 'live'> & { readonly noun: string }): JSX.Element | null {
+  const servers = [...listMissingServers(node, members), ...listStoppedServers(node, members)]
+  if (servers.length === 0) return null
+
+  const { lastKnownEntities } = states
+  const names = servers
+    .filter(({ entity }) => !lastKnownEntities.has(entity))
+    .map(({ name }) => name)
+  if (names.length === 0) return null
+
+  const subject = names.length > maxServersNamed ? `${names.length} servers` : names.join(', ')
+  return (
+    <p class="banner" id="missing-lamps" data-tone="warn" role="status">
+      The {noun} of <IsolatedText>{subject}</IsolatedText> are missing here, because{' '}
+      {names.length === 1 ? 'that server is' : 'these servers are'} stopped or unreachable.
+    </p>
   )
 }
 
@@ -187,7 +222,12 @@ function LampGrid({ live, groups, density, onChoose }: LampGridProps): JSX.Eleme
       top > viewport.top - 5 * height && top < viewport.top + viewport.height + 5 * height,
   )
   const topRow = rows.findLast(({ top }) => top <= viewport.top)
+  const hasActiveLamp = visibleRows.some(({ tiles }) => tiles.some(isActive))
 
+  const onFocus = (): void => {
+    const firstRow = rows.find(({ top, tiles }) => top >= viewport.top && tiles.length > 0)
+    if (!hasActiveLamp && firstRow !== undefined) setActiveId(idOf(firstRow.tiles[0]!))
+  }
   const onKeyDown = (event: KeyboardEvent): void => {
     if (lastRow === undefined) return
 
@@ -206,7 +246,10 @@ function LampGrid({ live, groups, density, onChoose }: LampGridProps): JSX.Eleme
     const step = stepByKey[event.key as keyof typeof stepByKey]
     const tiles = rows.flatMap((row) => row.tiles)
     const activeIndex = tiles.findIndex(isActive)
-    if (event.key === 'Enter' && activeIndex >= 0) onChoose(tiles[activeIndex]!)
+    if ((event.key === 'Enter' || event.key === ' ') && activeIndex >= 0) {
+      event.preventDefault()
+      if (!event.repeat) onChoose(tiles[activeIndex]!)
+    }
     if (step === undefined || event.ctrlKey || event.metaKey || event.altKey) return
 
     event.preventDefault()
@@ -226,10 +269,9 @@ function LampGrid({ live, groups, density, onChoose }: LampGridProps): JSX.Eleme
       ref={listRef}
       role="listbox"
       tabIndex={0}
-      aria-label="Lamps. Arrow keys move, Enter explains."
-      aria-activedescendant={
-        visibleRows.some(({ tiles }) => tiles.some(isActive)) ? 'active-lamp' : undefined
-      }
+      aria-label="Lamps. Arrow keys move, Enter or Space explains."
+      aria-activedescendant={hasActiveLamp ? 'active-lamp' : undefined}
+      onFocus={onFocus}
       onKeyDown={onKeyDown}
       onScroll={measure}
     >

@@ -4,11 +4,11 @@
  */
 /*! This page contains Preact (MIT License, Copyright (c) 2015-present Jason Miller). */
 import { render, type JSX } from 'preact'
-import { useMemo, useRef, useState } from 'preact/hooks'
-import { listMissingServers, type ServerRef } from './absent-servers.ts'
+import { useMemo, useState } from 'preact/hooks'
+import { listMissingServers, listStoppedServers, type ServerRef } from './absent-servers.ts'
 import { AgreementButton } from './agreement.tsx'
 import { Banners } from './banners.tsx'
-import { readLocalStorage, writeLocalStorage } from './browser.ts'
+import { readLocalStorage, reloadWithoutCredentials, writeLocalStorage } from './browser.ts'
 import { FeedCard } from './cards/feed.tsx'
 import { HintsCard } from './cards/hints.tsx'
 import { MailboxesCard } from './cards/mailboxes.tsx'
@@ -18,8 +18,10 @@ import { ValuesCard } from './cards/values.tsx'
 import { ExplainDialog } from './dialogs/explain.tsx'
 import { ForgetDialog } from './dialogs/forget.tsx'
 import { PersonDialog } from './dialogs/person.tsx'
+import { keepFocus } from './focus.ts'
 import { LampPanel } from './lamps.tsx'
 import { useLiveCluster } from './live-cluster.ts'
+import { DismissibleBanner, NoticesContext, useNoticesState } from './notices.tsx'
 import { OverruledEdit } from './overruled-edit.tsx'
 import { createSearchFilter } from './search.ts'
 import type { KeyContent } from './value-edits.ts'
@@ -32,7 +34,6 @@ const connectionPills = {
   waiting: { tone: 'bad', text: 'Waiting' },
   refused: { tone: 'bad', text: 'Logged out' },
 }
-const noticeDurationMs = 6000
 /** How many of the user's latest edits are watched, in case another server's write replaces them. */
 const maxWatchedEdits = 50
 
@@ -43,14 +44,12 @@ function App(): JSX.Element {
   const [serverToForget, setServerToForget] = useState<ServerRef>()
   const [view, setView] = useViewSettings()
   const [edits, setEdits] = useState<readonly KeyContent[]>([])
-  const editsExcept = (key: string): KeyContent[] => edits.filter((edit) => edit.key !== key)
-  const [notice, setNotice] = useState('')
-  const noticeTimer = useRef<ReturnType<typeof setTimeout>>(undefined)
-  const showNotice = (message: string): void => {
-    setNotice(message)
-    clearTimeout(noticeTimer.current)
-    noticeTimer.current = setTimeout(() => setNotice(''), noticeDurationMs)
-  }
+  // A save can end long after it began, so this must not rely on `edits`.
+  const watchEdit = (edit: KeyContent): void =>
+    setEdits((earlier) =>
+      [edit, ...earlier.filter(({ key }) => key !== edit.key)].slice(0, maxWatchedEdits),
+    )
+  const notices = useNoticesState()
 
   const { node, members, connection, canWrite } = live
   document.title = node === undefined ? 'Lampfield' : `${node.name} · Lampfield`
@@ -67,110 +66,114 @@ function App(): JSX.Element {
   }
 
   return (
-    <div class={`page ${connection}`}>
-      <header>
-        <img src="page/icon.svg" alt="" width="30" height="30" />
-        <h1>
-          Lampfield{' '}
-          <small>
-            {node && `${node.name} · cluster ${node.cluster} · ${node.entity} · ${node.version}`}
-          </small>
-        </h1>
-        <input
-          id="search"
-          type="search"
-          placeholder="Search ( / )"
-          aria-label="Search lamps, hints, mailboxes, values and the feed"
-          title="Names, PJSIP/*, servers and states, in any order"
-          value={view.search}
-          onInput={({ currentTarget }) => changeView({ search: currentTarget.value })}
-        />
-        <span class="pill" id="connection" data-tone={connectionPills[connection].tone}>
-          {connectionPills[connection].text}
-        </span>
-        {node && !canWrite && <span class="pill">Read-only</span>}
-        {node && <AgreementButton live={live} />}
-        <ThemeButton />
-      </header>
-      <main class={view.search.trim() === '' ? undefined : 'searching'}>
-        <LampPanel
-          live={live}
-          search={search}
-          view={view}
-          onViewChange={changeView}
-          onChoose={(tile) =>
-            tile.kind === 'person'
-              ? setChosenPerson(tile.person.number)
-              : setExplainedDevice(tile.device)
-          }
-        />
-        <div class="side">
-          <Banners live={live}>
-            {edits.map((edit) => (
-              <OverruledEdit
-                key={edit.key}
-                edit={edit}
-                live={live}
-                onDismiss={() => setEdits(editsExcept(edit.key))}
-              />
-            ))}
-          </Banners>
-          <ServersCard
-            members={members}
-            missingServers={listMissingServers(node, members)}
-            canWrite={canWrite}
-            onChoose={showServer}
-            onForget={setServerToForget}
+    <NoticesContext.Provider value={notices}>
+      <div class={`page ${connection}`} data-sidebar={view.sidebar}>
+        <header>
+          <img src="page/icon.svg" alt="" width="30" height="30" />
+          <h1>
+            Lampfield{' '}
+            <small>
+              {node && `${node.name} · cluster ${node.cluster} · ${node.entity} · ${node.version}`}
+            </small>
+          </h1>
+          <input
+            id="search"
+            type="search"
+            placeholder="Search ( / )"
+            aria-label="Search lamps, hints, mailboxes, values and the feed"
+            title="Names, PJSIP/*, servers and states, in any order"
+            value={view.search}
+            onInput={({ currentTarget }) => changeView({ search: currentTarget.value })}
+            onKeyDown={focusFirstResult}
           />
-          <FeedCard live={live} search={search} />
-          {canWrite && <SetStateCard showNotice={showNotice} />}
-          <ValuesCard
+          <span class="pill" id="connection" data-tone={connectionPills[connection].tone}>
+            {connectionPills[connection].text}
+          </span>
+          {node && !canWrite && <span class="pill">Read-only</span>}
+          {node && <AgreementButton live={live} />}
+          <ThemeButton />
+        </header>
+        <main class={view.search.trim() === '' ? undefined : 'searching'}>
+          <LampPanel
             live={live}
             search={search}
-            showNotice={showNotice}
-            onEdited={(edit) =>
-              setEdits([edit, ...editsExcept(edit.key)].slice(0, maxWatchedEdits))
+            view={view}
+            onViewChange={changeView}
+            onChoose={(tile) =>
+              tile.kind === 'person'
+                ? setChosenPerson(tile.person.number)
+                : setExplainedDevice(tile.device)
             }
           />
-          <MailboxesCard live={live} search={search} />
-          <HintsCard live={live} search={search} onChoose={setExplainedDevice} />
-        </div>
-      </main>
-      <nav aria-label="Sections">
-        <a href="#lamps">Lamps</a>
-        <a href="#servers">Servers</a>
-        <a href="#feed">Feed</a>
-        <a href="#values">Values</a>
-        <a href="#mailboxes">MWI</a>
-        <a href="#hints">Hints</a>
-      </nav>
-      {chosenPerson !== undefined && (
-        <PersonDialog
-          number={chosenPerson}
-          live={live}
-          onChoose={setExplainedDevice}
-          onClose={() => setChosenPerson(undefined)}
-        />
-      )}
-      {explainedDevice !== undefined && (
-        <ExplainDialog
-          device={explainedDevice}
-          live={live}
-          onClose={() => setExplainedDevice(undefined)}
-        />
-      )}
-      {serverToForget !== undefined && (
-        <ForgetDialog
-          server={serverToForget}
-          live={live}
-          showNotice={showNotice}
-          onClose={() => setServerToForget(undefined)}
-        />
-      )}
-      <p id="notice" role="status">
-        {notice}
-      </p>
-    </div>
+          <div class="side">
+            <Banners live={live}>
+              {notices.failures.map((message) => (
+                <DismissibleBanner
+                  key={message}
+                  title="Check your change"
+                  message={message}
+                  onDismiss={() => notices.dismissFailure(message)}
+                />
+              ))}
+              {edits.map((edit) => (
+                <OverruledEdit
+                  key={edit.key}
+                  edit={edit}
+                  live={live}
+                  onDismiss={() => setEdits(edits.filter((other) => other !== edit))}
+                />
+              ))}
+            </Banners>
+            <ServersCard
+              members={members}
+              missingServers={listMissingServers(node, members)}
+              stoppedServers={listStoppedServers(node, members)}
+              canWrite={canWrite}
+              onChoose={showServer}
+              onForget={setServerToForget}
+            />
+            <FeedCard live={live} search={search} />
+            {canWrite && <SetStateCard live={live} />}
+            <ValuesCard live={live} search={search} onEdited={watchEdit} />
+            <MailboxesCard live={live} search={search} />
+            <HintsCard live={live} search={search} onChoose={setExplainedDevice} />
+          </div>
+        </main>
+        <nav aria-label="Sections">
+          <a href="#lamps">Lamps</a>
+          <a href="#servers">Servers</a>
+          <a href="#feed">Feed</a>
+          <a href="#values">Values</a>
+          <a href="#mailboxes">MWI</a>
+          <a href="#hints">Hints</a>
+        </nav>
+        {chosenPerson !== undefined && (
+          <PersonDialog
+            number={chosenPerson}
+            live={live}
+            onChoose={setExplainedDevice}
+            onClose={() => setChosenPerson(undefined)}
+          />
+        )}
+        {explainedDevice !== undefined && (
+          <ExplainDialog
+            device={explainedDevice}
+            live={live}
+            onClose={() => setExplainedDevice(undefined)}
+          />
+        )}
+        {serverToForget !== undefined && (
+          <ForgetDialog
+            server={serverToForget}
+            live={live}
+            onClose={() => setServerToForget(undefined)}
+          />
+        )}
+        <p id="notice" role="status">
+          {notices.notice}
+        </p>
+      </div>
+    </NoticesContext.Provider>
   )
 }
 
@@ -196,7 +199,21 @@ function ThemeButton(): JSX.Element {
   )
 }
 
-render(<App />, document.getElementById('app')!)
+/** Moves the focus from the search field to the lamps, or else to the first card with a result. */
+function focusFirstResult(event: KeyboardEvent): void {
+  if ((event.key !== 'Enter' && event.key !== 'ArrowDown') || event.isComposing) return
+
+  event.preventDefault()
+  const list = document.querySelector<HTMLElement>('.hits #field, .card.hits ul')
+  const firstButton = list?.querySelector<HTMLElement>('li:first-child button')
+  const target = firstButton ?? list
+  target?.focus()
+}
+
+if (!reloadWithoutCredentials()) {
+  keepFocus()
+  render(<App />, document.getElementById('app')!)
+}
 
 document.addEventListener('keydown', (event) => {
   if (event.key !== '/' || event.target instanceof HTMLInputElement) return

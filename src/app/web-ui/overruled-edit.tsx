@@ -6,18 +6,14 @@ import type { JSX } from 'preact'
 import { useQuery } from './api.ts'
 import { describeContent } from './format.ts'
 import type { LiveCluster } from './live-cluster.ts'
-import { IsolatedText } from './marks.tsx'
-import type { KeyContent } from './value-edits.ts'
+import { DismissibleBanner } from './notices.tsx'
+import { isSameContent, type KeyContent } from './value-edits.ts'
 
 interface OverruledEditProps {
   readonly edit: KeyContent
   readonly live: LiveCluster
   readonly onDismiss: () => void
 }
-
-/** The banners are out of sight for a user who has scrolled down to the values. */
-const scrollIntoView = (banner: HTMLElement | null): void =>
-  banner?.scrollIntoView({ block: 'center' })
 
 export function OverruledEdit({ edit, live, onDismiss }: OverruledEditProps): JSX.Element | null {
   const { key } = edit
@@ -37,22 +33,18 @@ export function OverruledEdit({ edit, live, onDismiss }: OverruledEditProps): JS
   if (data?.setBy === undefined || data.setBy === node?.entity) return null
 
   const current = {
+    key,
     value: (data.value ?? undefined) as string | undefined,
     expiresAt: data.expiresAt,
   }
-  const expiryShiftMs = Math.abs((current.expiresAt ?? 0) - (edit.expiresAt ?? 0))
-  if (current.value === edit.value && expiryShiftMs < 60_000) return null
+  if (isSameContent(current, edit)) return null
 
   const change = edit.value === undefined ? 'deleted it' : `saved "${edit.value}"`
   return (
-    <p role="alert" class="banner" data-tone="warn" ref={scrollIntoView}>
-      <b>Your change was replaced</b>{' '}
-      <IsolatedText>
-        {`${key} was changed on ${live.nameOf(data.setBy)}, after you ${change}. ${describeContent(current)}`}
-      </IsolatedText>{' '}
-      <button type="button" onClick={onDismiss}>
-        Dismiss
-      </button>
-    </p>
+    <DismissibleBanner
+      title="Your change was replaced"
+      message={`${key} was changed on ${live.nameOf(data.setBy)}, after you ${change}. ${describeContent(current)}`}
+      onDismiss={onDismiss}
+    />
   )
 }

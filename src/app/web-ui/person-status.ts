@@ -1,8 +1,8 @@
 /** Sums up a person's devices and mailboxes: the state of her BLF key, and notes in words. */
 import { isDeviceState, type DeviceState } from '../../pbx/states/device-state.ts'
 import { hintStateOf } from '../../pbx/states/hint.ts'
-import { isCustomDevice } from '../../pbx/states/device-name.ts'
-import { memberOfQueuePause, pauseDeviceOf } from '../../pbx/states/user-devices.ts'
+import { isCustomDevice, isPhone } from '../../pbx/states/device-name.ts'
+import { memberOfQueuePause, pauseDeviceOf, userDeviceOf } from '../../pbx/states/user-devices.ts'
 import {
   featureOfLamp,
   userFeatures,
@@ -24,9 +24,10 @@ export interface PersonStatus {
   readonly person: Person
   readonly lampState: KeyState
   readonly notes: readonly Note[]
+  readonly isOnCall: boolean
 }
 
-const featureLabels: Readonly<Record<UserFeatureName, Omit<Note, 'kind'>>> = {
+export const featureLabels: Readonly<Record<UserFeatureName, Omit<Note, 'kind'>>> = {
   dnd: { text: 'Do not disturb', shortText: 'DND' },
   forwarding: { text: 'Forwarding', shortText: 'Fwd' },
 }
@@ -34,17 +35,23 @@ const featureLabels: Readonly<Record<UserFeatureName, Omit<Note, 'kind'>>> = {
 export function statusesOf(people: readonly Person[], states: StateStore): PersonStatus[] {
   const newMessages = countNewMessages(states)
   return people.map((person) => {
-    const lampState = combineLamps(person, states)
-    const notes = describeFeatures(person, states, lampState)
-    if (lampState.value === 'BUSY' && isOnCall(person, states)) {
-      notes.unshift({ kind: 'call', text: 'On a call' })
-    }
+    const combined = combineLamps(person, states)
+    const notes = describeFeatures(person, states, combined)
+    const isOnCall = person.hintDevices.some((device) => hasCall(device, states))
+
+    // A lit DND lamp counts as a call in the combined state. It would hide a real call, and turn a
+    // phone that only rings into "Ringing, in use".
+    const hasDnd = notes.some(({ kind }) => kind === 'dnd')
+    const isOnlyRinging = hasDnd && !isOnCall && combined.value === 'RINGINUSE'
+    const lampState = isOnlyRinging ? { ...combined, value: 'RINGING' } : combined
+    if (hasDnd && isOnCall) notes.unshift({ kind: 'call', text: 'On a call' })
+
     const count = newMessages.get(person.number) ?? 0
     if (count > 0) {
       const text = formatCount(count, 'new message')
       notes.push({ kind: 'voicemail', text, shortText: `${count} new` })
     }
-    return { person, lampState, notes }
+    return { person, lampState, notes, isOnCall }
   })
 }
 
@@ -82,13 +89,12 @@ function shownValueOf(device: string, states: StateStore): unknown {
   return value === 'NOT_INUSE' && featureOfLamp(device)?.name === 'dnd' ? 'UNAVAILABLE' : value
 }
 
-const callStates: readonly (DeviceState | undefined)[] = ['INUSE', 'ONHOLD', 'RINGINUSE']
+const callStates: readonly (DeviceState | undefined)[] = ['INUSE', 'BUSY', 'ONHOLD', 'RINGINUSE']
 
-/** The state BUSY of a DND lamp hides a call in the combined state. */
-const isOnCall = ({ hintDevices }: Person, states: StateStore): boolean =>
-  hintDevices.some(
-    (device) => !isCustomDevice(device) && callStates.includes(states.devices.get(device)?.value),
-  )
+/** Whether a device is a phone, or a user's stand-in for her phones, with a call that has been answered. */
+export const hasCall = (device: string, states: StateStore): boolean =>
+  (isPhone(device) || device.startsWith(userDeviceOf(''))) &&
+  callStates.includes(states.devices.get(device)?.value)
 
 /** An unregistered phone or an unlit DND lamp says nothing about the person's other phones. */
 function isConclusive(device: string, states: StateStore): boolean {
@@ -97,6 +103,8 @@ function isConclusive(device: string, states: StateStore): boolean {
   return state !== 'UNAVAILABLE' && state !== 'UNKNOWN' && state !== 'INVALID'
 }
 
+export const isLit = (state: unknown): boolean => state === 'BUSY' || state === 'INUSE'
+
 function describeFeatures(
   { number, ownDevices }: Person,
   states: StateStore,
@@ -104,7 +112,7 @@ function describeFeatures(
 ): Note[] {
   const litDevices = ownDevices.filter((device) => {
     const lamp = lastKnownAt === undefined ? states.devices.get(device) : states.lampStateOf(device)
-    return lamp?.value === 'BUSY' || lamp?.value === 'INUSE'
+    return isLit(lamp?.value)
   })
   const notes: Note[] = userFeatures
     .filter((feature) => litDevices.includes(userLampOf(feature, number)))

@@ -8,19 +8,22 @@ import { groupBy } from './group-by.ts'
 export interface Searchable {
   readonly names: readonly string[]
   /**
-   * A person's devices. A term of letters alone does not match them, or "tom" would find everyone
-   * who has a `Custom:` device.
+   * A person's devices. A term of letters alone does not match them, or "dnd" would find everyone
+   * who has a DND lamp, lit or not.
    */
   readonly devices?: readonly string[]
-  /**
-   * What the web UI says about the item, such as "Forwarding". A term matches only the beginning of
-   * a word, or "Ward" would find everyone who forwards her calls.
-   */
+  /** What the web UI says about the item, such as "Forwarding". */
   readonly labels?: readonly string[]
   readonly server?: string
   readonly state?: unknown
+  readonly isOnCall?: boolean
 }
 export type SearchFilter = (item: Searchable) => boolean
+
+/** The words that find a mailbox with new messages, and its owner. */
+export const voicemailLabels: readonly string[] = ['new messages', 'voicemails']
+
+const callPhrase = 'on a call'
 
 /** Further words for a state: those of the hints, and the halves of "Ringing, in use". */
 const stateSynonyms: Readonly<Record<string, readonly string[]>> = {
@@ -48,8 +51,9 @@ const statesByPhrase = groupBy(
 )
 
 /**
- * Creates a filter from the text in the search field. A term can be part of a name, a glob for a
- * whole name (`PJSIP/*`), a server name or a state. An item must match all terms, regardless of
+ * Creates a filter from the text in the search field. A term can be the beginning of a word, any
+ * part of a number, a glob for a whole name (`PJSIP/*`) or a state.
+ * An item must match all terms, regardless of
  * their order, case and accents. A phone number is also read as the import reads it.
  */
 export function createSearchFilter(text: string): SearchFilter {
@@ -65,24 +69,41 @@ export function createSearchFilter(text: string): SearchFilter {
 function createTermsFilter(text: string): SearchFilter {
   let remainingText = ` ${splitTerms(foldText(text)).join(' ')} `
   const filters: SearchFilter[] = []
-  for (const [phrase, selected] of statesByPhrase) {
-    if (!remainingText.includes(` ${phrase} `)) continue
+  const extractPhrase = (phrase: string, filter: SearchFilter): void => {
+    if (!remainingText.includes(` ${phrase} `)) return
     remainingText = remainingText.replace(` ${phrase} `, ' ')
-    filters.push(
-      (item) =>
-        selected.some(({ state }) => item.state === state) ||
-        item.names.some((name) => foldText(name).includes(phrase)),
-    )
+    const matches = createTermMatcher(phrase)
+    filters.push((item) => filter(item) || item.names.some(matches))
+  }
+
+  extractPhrase(callPhrase, ({ isOnCall }) => isOnCall === true)
+  for (const [phrase, selected] of statesByPhrase) {
+    extractPhrase(phrase, (item) => selected.some(({ state }) => item.state === state))
   }
   filters.push(...splitTerms(remainingText).map(createWordFilter))
   return (item) => filters.every((filter) => filter(item))
 }
 
+/**
+ * A term that starts with a letter must start a word, except in scripts without letter case, many of
+ * which have no spaces either. Apostrophes and hyphens between letters need not be typed.
+ */
+function createTermMatcher(term: string): (text: string) => boolean {
+  if (term.includes('*')) {
+    const matchesGlob = createGlobMatcher(term)
+    return (text) => matchesGlob(foldText(text))
+  }
+
+  const wordStart = /^\p{Ll}/u.test(term) ? String.raw`(?<!\p{Ll})` : ''
+  const letters = term
+    .replaceAll(/[$()+.?[\\\]^{|}]/g, String.raw`\$&`)
+    .replaceAll(/(?<=\p{L})'?(?=\p{L})/gu, "['-]?")
+  const pattern = new RegExp(wordStart + letters, 'u')
+  return (text) => pattern.test(foldText(text))
+}
+
 function createWordFilter(word: string): SearchFilter {
-  const matchesFolded = word.includes('*')
-    ? createGlobMatcher(word)
-    : (name: string) => name.includes(word)
-  const matches = (name: string): boolean => matchesFolded(foldText(name))
+  const matches = createTermMatcher(word)
   const canMatchDevices = /\P{L}/u.test(word)
   // Many thousands of items share a few servers.
   const resultsByServer = new Map<string, boolean>()

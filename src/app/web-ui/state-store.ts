@@ -95,6 +95,13 @@ export class StateStore {
     return this.#lastKnownByPeer
   }
 
+  /** The entity IDs of the servers whose last known states are shown. */
+  get lastKnownEntities(): ReadonlySet<string | null> {
+    const entities = new Set<string | null>()
+    for (const lamps of this.#lastKnownLamps) for (const { by } of lamps.values()) entities.add(by)
+    return entities
+  }
+
   get recentlyRemovedLamps(): LampStates {
     return new Map(this.#recentlyRemovedLamps)
   }

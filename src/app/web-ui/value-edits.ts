@@ -1,6 +1,19 @@
 /** Reads and writes one shared value, without ever replacing a write that the user has not seen. */
 import { parseCallerId, splitNumbers } from '../../pbx/states/phone-number.ts'
-import { fetchJson, NotFoundError, sendRequest } from './api.ts'
+import { databaseKeyErrorMessage } from '../../pbx/states/database.ts'
+import {
+  ConflictError,
+  fetchJson,
+  NotFoundError,
+  sendRequest,
+  UnauthorizedError,
+  UnknownOutcomeError,
+} from './api.ts'
+
+/** How long to wait before each attempt to find out what has become of a write. */
+const recheckIntervalMs = 1000
+/** The node converts an expiry time, and the editor shows it without seconds. */
+const expiryToleranceMs = 60_000
 
 /** What a key holds, or what the user has made of it. It has no `value` if it does not exist. */
 export interface KeyContent {
@@ -9,31 +22,73 @@ export interface KeyContent {
   readonly expiresAt?: number | undefined
 }
 
-/** The content that the user has seen. `etag` identifies its write. */
-export interface SeenContent extends KeyContent {
-  readonly etag?: string
-}
+/** The content that the user has seen. If it has a value, `version` identifies its write. */
+export type SeenContent = KeyContent &
+  (
+    | { readonly value: string; readonly version: string }
+    | { readonly value?: undefined; readonly version?: undefined }
+  )
+
+export const isSameContent = (a: KeyContent, b: KeyContent): boolean =>
+  a.value === b.value && Math.abs((a.expiresAt ?? 0) - (b.expiresAt ?? 0)) < expiryToleranceMs
 
 export async function fetchContent(key: string): Promise<SeenContent> {
   try {
-    const { data, headers } = await fetchJson('getValue', { key })
-    return { ...data, etag: headers.get('etag') ?? '*' }
+    return (await fetchJson('getValue', { key })).data
   } catch (error) {
     if (error instanceof NotFoundError) return { key }
     throw error
   }
 }
 
-/** Sets or deletes a key. Rejects with `ConflictError` if it no longer has the content `seen`. */
-export function writeContent(
-  { key, value, expiresAt }: KeyContent,
-  { etag }: SeenContent,
-): Promise<unknown> {
+export type WriteOutcome =
+  | { readonly kind: 'saved' }
+  | { readonly kind: 'conflict'; readonly current: SeenContent }
+
+/**
+ * Sets or deletes a key, unless it no longer has the content `seen`. If the response is lost, calls
+ * `onDoubt`, and reads the key as soon as the node can be reached.
+ */
+export async function writeContent(
+  content: KeyContent,
+  seen: SeenContent,
+  onDoubt: () => void,
+): Promise<WriteOutcome> {
+  const { key, value, expiresAt } = content
   const preconditions: Record<string, string> =
-    etag === undefined ? { 'if-none-match': '*' } : { 'if-match': etag }
-  return value === undefined
-    ? sendRequest('deleteValue', { key }, preconditions)
-    : sendRequest('putValue', { key, query: { value, expiresAt } }, preconditions)
+    seen.value === undefined ? { 'if-none-match': '*' } : { 'if-match': `"${seen.version}"` }
+
+  let current: SeenContent
+  try {
+    await (value === undefined
+      ? sendRequest('deleteValue', { key }, preconditions)
+      : sendRequest('putValue', { key, query: { value, expiresAt } }, preconditions))
+    return { kind: 'saved' }
+  } catch (error) {
+    if (error instanceof ConflictError) {
+      current = await fetchContent(key)
+    } else if (error instanceof UnknownOutcomeError) {
+      onDoubt()
+      current = await fetchContentPatiently(key)
+      if (current.version === seen.version) {
+        throw new Error('the server has not received the change, so try again', { cause: error })
+      }
+    } else throw error
+  }
+
+  // Even a conflict can be the user's own write, because browsers and proxies repeat requests.
+  return isSameContent(current, content) ? { kind: 'saved' } : { kind: 'conflict', current }
+}
+
+async function fetchContentPatiently(key: string): Promise<SeenContent> {
+  for (;;) {
+    await new Promise((resolve) => setTimeout(resolve, recheckIntervalMs))
+    try {
+      return await fetchContent(key)
+    } catch (error) {
+      if (error instanceof UnauthorizedError) throw new UnknownOutcomeError(error.message)
+    }
+  }
 }
 
 /** Matches a key in one of the families in which Asterisk looks up caller IDs. */
@@ -46,5 +101,9 @@ export function parseKey(text: string): string {
   return callerId === undefined ? text.trim() : `${family}/${callerId}`
 }
 
-export const hasSeveralNumbers = (key: string): boolean =>
+/** Returns why a key cannot be added. A key such as `..` would not even reach the node. */
+export const newKeyErrorMessage = (key: string): string | undefined =>
+  hasSeveralNumbers(key) ? 'add each phone number on its own' : databaseKeyErrorMessage(key)
+
+const hasSeveralNumbers = (key: string): boolean =>
   splitNumbers(callerKeyPattern.exec(key.trim())?.[2] ?? '').length > 1

@@ -12,9 +12,16 @@ export interface ViewSettings {
   readonly density: 'normal' | 'dense'
   /** Only lamps in this state are shown. An empty string shows all lamps. */
   readonly state: string
+  readonly sidebar: 'shown' | 'hidden'
 }
 
-const defaults: ViewSettings = { search: '', group: 'kind', density: 'normal', state: '' }
+const defaults: ViewSettings = {
+  search: '',
+  group: 'kind',
+  density: 'normal',
+  state: '',
+  sidebar: 'shown',
+}
 
 export function useViewSettings(): readonly [
   ViewSettings,
@@ -36,6 +43,7 @@ function readViewFromUrl(): ViewSettings {
     group: groupings.find((group) => group === query.get('group')) ?? defaults.group,
     density: query.get('density') === 'dense' ? 'dense' : defaults.density,
     state: query.get('state') ?? defaults.state,
+    sidebar: query.get('sidebar') === 'hidden' ? 'hidden' : defaults.sidebar,
   }
 }
 
@@ -43,8 +51,6 @@ function writeViewToUrl(view: ViewSettings): void {
   const changed = Object.entries(view).filter(
     ([name, value]) => value !== defaults[name as keyof ViewSettings],
   )
-  // Start from `document.URL`, which unlike `location` includes any user name and password.
-  // `replaceState` throws if the new URL has different credentials.
   const url = new URL(document.URL)
   url.search = new URLSearchParams(changed).toString()
   history.replaceState(null, '', url)

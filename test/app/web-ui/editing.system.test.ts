@@ -2,6 +2,7 @@
 import type { Page } from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { fullTest } from '../../support/full-level.ts'
+import { fetchWithToken } from '../../support/http-token.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { NodeWithApi, skipSearchForServers } from '../../support/served-node.ts'
 import { textsOf, useBrowser } from './browser.ts'
@@ -30,8 +31,8 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
     page.getByRole('dialog').getByRole('button', { name, exact: true }).click()
   const waitForAlert = (page: Page, hasText: string | RegExp): Promise<void> =>
     page.getByRole('alert').filter({ hasText }).waitFor()
-  async function save(page: Page): Promise<void> {
-    await click(page, 'Save')
+  async function save(page: Page, button = 'Save'): Promise<void> {
+    await click(page, button)
     await page.getByRole('dialog').waitFor({ state: 'detached' })
   }
 
@@ -46,10 +47,9 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
 
     await page.context().setOffline(true)
     await pbx1.client.putValue('desk/1', 'theirs')
-    await click(page, 'Save')
-    await waitForAlert(page, 'the server cannot be reached')
+    await click(page, 'Add it again')
+    await waitForAlert(page, 'it is not known whether that was saved')
     await page.context().setOffline(false)
-    await click(page, 'Save')
     await waitForAlert(page, 'Its value is now "theirs", and it does not expire.')
 
     await pbx1.client.putValue('desk/1', 'theirs', hourMs)
@@ -57,7 +57,7 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
     await waitForAlert(page, 'Its value is now "theirs", and it expires at')
     expect(pbx1.node.get('shared_db', 'desk/1')).toBe('theirs')
 
-    await save(page)
+    await save(page, 'Overwrite')
     expect(await pbx1.client.value('desk/1')).toMatchObject({
       value: 'mine',
       expiresAt: expect.any(Number),
@@ -107,8 +107,100 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
     await waitForAlert(page, /already in use.*"Imported"/)
     expect(pbx1.node.get('shared_db', 'cidname/0305550101')).toBe('Imported')
 
-    await save(page)
+    await save(page, 'Overwrite')
     expect(pbx1.node.get('shared_db', 'cidname/0305550101')).toBe('Typed')
+  })
+
+  test('shows a conflict behind a proxy that drops the ETag, even after a second Enter', async () => {
+    await pbx1.client.putValue('desk/3', 'first')
+    const page = await openPage(pbx1.loginUrl)
+    await page.route('**/db/desk/3', async (route) => {
+      if (route.request().method() !== 'GET') return route.continue()
+      const response = await fetchWithToken(route.request().url())
+      return route.fulfill({ json: await response.json() })
+    })
+    await edit(page, 'desk/3', 'mine')
+    await pbx1.client.putValue('desk/3', 'theirs')
+
+    await page.keyboard.press('Enter')
+    await waitForAlert(page, 'Its value is now "theirs"')
+    await page.keyboard.press('Enter')
+    await page.getByLabel('Value', { exact: true }).press('Enter')
+    await page.waitForTimeout(300)
+    expect(pbx1.node.get('shared_db', 'desk/3')).toBe('theirs')
+  })
+
+  test('does not make a value permanent that has expired while it was open', async () => {
+    const page = await openPage(pbx1.loginUrl)
+    await pbx1.client.putValue('desk/4', 'visitor', 3000)
+    await edit(page, 'desk/4', 'guest')
+    await pbx1.node.until(() => pbx1.node.get('shared_db', 'desk/4') === undefined)
+
+    await click(page, 'Save')
+    await waitForAlert(page, 'this key has expired')
+    await click(page, 'Add it again')
+    await waitForAlert(page, 'the expiry time has passed')
+    expect(pbx1.node.get('shared_db', 'desk/4')).toBeUndefined()
+  })
+
+  test('reports the outcome of a save whose editor was closed, and leaves the next one open', async () => {
+    for (const key of ['desk/5', 'desk/6', 'desk/7']) await pbx1.client.putValue(key, 'first')
+    const page = await openPage(pbx1.loginUrl)
+    const release = Promise.withResolvers<void>()
+    await page.route('**/db/desk/*', async (route) => {
+      if (route.request().method() === 'PUT') await release.promise
+      return route.continue()
+    })
+    for (const key of ['desk/5', 'desk/6']) {
+      await edit(page, key, 'mine')
+      await click(page, 'Save')
+      await click(page, 'Close')
+    }
+    await edit(page, 'desk/7', 'half typed')
+
+    await pbx1.client.putValue('desk/5', 'theirs')
+    release.resolve()
+    await page
+      .locator('#notices')
+      .getByText(/"mine" as desk\/5\. Nothing was saved.*"theirs"/)
+      .waitFor()
+    await page.getByText('desk/6 is saved').waitFor()
+    expect(await page.getByLabel('Value', { exact: true }).inputValue()).toBe('half typed')
+  })
+
+  test('finds out whether a save without a response has arrived', async () => {
+    await pbx1.client.putValue('desk/8', 'first')
+    const page = await openPage(pbx1.loginUrl)
+    let doesArrive = false
+    await page.route('**/db/desk/8', async (route) => {
+      if (route.request().method() !== 'PUT') return route.continue()
+      if (doesArrive) await pbx1.client.putValue('desk/8', 'mine')
+      return route.abort('connectionreset')
+    })
+    await edit(page, 'desk/8', 'mine')
+
+    await click(page, 'Save')
+    await waitForAlert(page, 'the server has not received the change')
+
+    doesArrive = true
+    await click(page, 'Save')
+    await waitForAlert(page, 'it is not known whether that was saved')
+    await page.getByText('desk/8 is saved').waitFor()
+  })
+
+  test('says in plain words what is wrong with a key or a value', async () => {
+    const page = await openPage(pbx1.loginUrl)
+    await page.getByRole('button', { name: 'Add a value' }).click()
+    for (const [key, value, message] of [
+      ['5550105', 'x', 'write a family and a key'],
+      ['desk/9', 'x'.repeat(1001), 'a value has at most 1000 characters'],
+      ['..', 'x', 'write a family and a key'],
+    ] as const) {
+      await page.getByLabel('Family and key').fill(key)
+      await page.getByLabel('Value', { exact: true }).fill(value)
+      await click(page, 'Save')
+      await waitForAlert(page, `That failed: ${message}`)
+    }
   })
 
   test('ignores the second click of a double click, and a selection that ends outside', async () => {

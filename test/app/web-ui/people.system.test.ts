@@ -94,6 +94,24 @@ describe('the view by person', () => {
     await expect.poll(() => textsOf(page, '.lamp .name')).toEqual([names[101]])
   })
 
+  test('finds a person and her phone by the same words', async () => {
+    await using page = await openPage()
+    for (const group of ['Person', 'Kind']) {
+      await page.getByLabel('Group by').selectOption(group)
+      for (const [text, expected] of [
+        ['on a call', [names[102], names[104]]],
+        ['voicemail', [names[101]]],
+        ['do not disturb', [names[101]]],
+        ['new messages', [names[101]]],
+      ] as const) {
+        await page.locator('#search').fill(text)
+        await expect
+          .poll(async () => new Set(await textsOf(page, '.lamp .name')))
+          .toEqual(new Set(expected))
+      }
+    }
+  })
+
   fullTest(
     'leads by keyboard to the devices of a person, to an explanation, and back',
     async () => {

@@ -57,6 +57,8 @@ describe('the lamp of a person', () => {
     [{ 'SIP/12': 'NOT_INUSE', 'Custom:QUEUE12*400': 'INUSE' }, {}, 'NOT_INUSE'],
     [{ 'SIP/12': 'UNAVAILABLE', 'Custom:DND12': 'NOT_INUSE' }, {}, 'UNAVAILABLE'],
     [{ 'SIP/12': 'INUSE', 'Custom:DND12': 'BUSY' }, {}, 'BUSY, On a call, Do not disturb'],
+    [{ 'SIP/12': 'BUSY', 'Custom:DND12': 'BUSY' }, {}, 'BUSY, On a call, Do not disturb'],
+    [{ 'SIP/12': 'RINGING', 'Custom:DND12': 'BUSY' }, {}, 'RINGING, Do not disturb'],
     [{ 'IAX2/12': 'UNKNOWN' }, {}, 'NOT_INUSE'],
     [{ 'SCCP/12': 'INUSE', 'Custom:DND12': 'NOT_INUSE' }, {}, 'INUSE'],
     [{ 'Custom:CF12': 'BUSY' }, {}, 'UNAVAILABLE, Forwarding'],
@@ -146,6 +148,10 @@ describe('the search', () => {
     'Вера',
     'D’Arcy',
     'Ben Carter',
+    "Pat O'Brien",
+    'Ann-Marie',
+    'Johanna',
+    '王小明',
     'cidname/0305550101',
     'cidname/+49305550102',
   ]
@@ -160,13 +166,22 @@ describe('the search', () => {
     ['ipek', 'İpek'],
     ['вера', 'Вера'],
     ["d'arcy", 'D’Arcy'],
+    ['darcy', 'D’Arcy'],
+    ['obrien', "Pat O'Brien"],
+    ['brien', "Pat O'Brien"],
+    ['ann', 'Ann-Marie'],
+    ['annmarie', 'Ann-Marie'],
+    ['小明', '王小明'],
+    ['5550101', 'cidname/0305550101'],
     ['carter, ben', 'Ben Carter'],
     ['(030) 555-0101', 'cidname/0305550101'],
     ['cidname/030/555 0101', 'cidname/0305550101'],
     ['+49 (0)30 555-0102', 'cidname/+49305550102'],
   ] as const)('for %s finds %s', ([text, expected]) => {
     const search = createSearchFilter(text)
-    expect(names.filter((name) => search({ names: [name] }))).toEqual([expected])
+    expect(names.filter((name) => search({ names: [name], server: 'hannover' }))).toEqual([
+      expected,
+    ])
   })
 
   test.for([

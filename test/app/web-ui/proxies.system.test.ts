@@ -75,7 +75,10 @@ async function runServer(port: number, command: string, ...args: string[]): Prom
 /** Starts Apache with the given proxy configuration, and returns the URL of the web UI. */
 async function startApache(lines: string): Promise<string> {
   const port = await freePort()
-  const modules = 'mpm_event authz_core alias ssl proxy proxy_http'.split(' ')
+  const modules = [
+    ...'mpm_event authz_core alias ssl proxy proxy_http'.split(' '),
+    ...'auth_basic authn_core authn_file authz_user headers'.split(' '),
+  ]
   writeFileSync(
     pathInDirectory('apache.conf'),
     `${modules.map((name) => `Include /etc/apache2/mods-available/${name}.load`).join('\n')}
@@ -151,7 +154,36 @@ const plainApache = [
   () => startApache('ProxyPass /lamps/ http://127.0.0.1:8090/'),
 ] as const
 
+const passwordFile = pathInDirectory('passwords')
+const tokenLineOf = (directive: string): string =>
+  example('monitoring.md', directive).replace('TOKEN', token)
+const apacheWithPasswords = `${apacheExample}
+  <Location /lamps/>
+    AuthType Basic
+    AuthName lamps
+    AuthUserFile ${passwordFile}
+    Require valid-user
+    ${tokenLineOf('RequestHeader')}
+  </Location>`
+const nginxWithPasswords = nginxExample.replace(
+  'location / {',
+  `$& auth_basic lamps; auth_basic_user_file ${passwordFile}; ${tokenLineOf('proxy_set_header')}`,
+)
+
 describe('a reverse proxy', () => {
+  test.for([
+    ['Apache', () => startApache(apacheWithPasswords)],
+    ['nginx', () => startNginx(nginxWithPasswords)],
+  ] as const)('%s can ask for passwords of its own', async ([, start]) => {
+    writeFileSync(passwordFile, `ann:${execFileSync('openssl', ['passwd', '-apr1', 'hers'])}`)
+    const url = await start()
+    await using page = await browser.newPage({ ignoreHTTPSErrors: true })
+    expect((await page.request.get(url)).status()).toBe(401)
+
+    await page.goto(url.replace('//', '//ann:hers@'))
+    await page.locator('.page.live .lamp[data-device="PJSIP/100"]').waitFor()
+  })
+
   test.for([...documentedProxies, plainApache])(
     'the web UI works behind %s',
     async ([name, start]) => {

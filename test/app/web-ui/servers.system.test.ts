@@ -6,7 +6,6 @@ import { setTimeout } from 'node:timers/promises'
 import type { Page } from 'playwright-core'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { formatConditions } from '../../../src/engine/model/condition.ts'
-import { fullTest } from '../../support/full-level.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { NodeWithApi, skipSearchForServers } from '../../support/served-node.ts'
 import { NodeProcess } from '../../support/servers.ts'
@@ -129,9 +128,64 @@ describe.runIf(hasPrerequisites('chromium'))('the web UI', () => {
     await second.server.configureHttp({ host: '127.0.0.1', port })
     await page.locator('#feed').getByText('Events before this time are missing').waitFor()
     await greyPerson.waitFor()
+    expect(await textsOf(page, '#missing-lamps')).toEqual([])
 
-    await second.node.forget('pbx2')
+    const newPage = await openPage(`${second.loginUrl}/?group=person`)
+    const note = newPage.getByText('The people of pbx2 are missing')
+    await note.waitFor()
+    await newPage.locator('#servers li', { hasText: 'pbx2 left' }).getByText('Forget').click()
+    await newPage.getByRole('dialog').getByRole('button', { name: 'Forget pbx2' }).click()
+    await note.waitFor({ state: 'detached' })
     await greyPerson.waitFor({ state: 'detached' })
+  })
+
+  test('dates a turn that it has missed by its write, and tells an expiry from a user', async () => {
+    const options = { latestDevices: ['Custom:night'] }
+    await using pbx2 = await NodeWithApi.start('pbx2', [], {}, options)
+    await pbx2.node.set('device_state', 'Custom:night', 'INUSE')
+    const { time } = pbx2.node.explain('device_state', 'Custom:night').entries[0]!
+    await setTimeout(1100)
+    await using pbx1 = await NodeWithApi.start('pbx1', [pbx2], {}, options)
+
+    const page = await openPage(pbx1.loginUrl, { timezoneId: 'UTC' })
+    await page.locator('[data-device="Custom:night"]').click()
+    await expect
+      .poll(() => textsOf(page, '#history li'))
+      .toEqual([
+        expect.stringMatching(/^Changes made on pbx2 until .* may be missing\.$/),
+        `${new Date(time).toISOString().slice(11, 19)} pbx2 In use`,
+      ])
+
+    const latestTurn = async (): Promise<string> =>
+      (await textsOf(page, '#history li'))[0]!.slice(9)
+    await page.getByRole('dialog').getByRole('button', { name: 'Clear on all servers' }).click()
+    await expect.poll(latestTurn).toBe('pbx1 cleared it')
+    await pbx2.node.set('device_state', 'Custom:night', 'BUSY', { ttlMs: 200 })
+    await expect.poll(latestTurn).toBe('expired')
+    await page.keyboard.press('Escape')
+
+    await page.getByLabel('Device', { exact: true }).fill('night')
+    await page.getByRole('button', { name: 'Set', exact: true }).click()
+    await page.getByText('Custom:night is set on all servers: In use').waitFor()
+    await page.getByRole('button', { name: 'Clear on all servers' }).click()
+    await page.getByText('Custom:night is cleared on all servers').waitFor()
+  })
+
+  test('compares again as soon as a relayed server is connected', async () => {
+    await using pbx1 = await NodeWithApi.start('pbx1')
+    await using pbx2 = await NodeWithApi.start('pbx2', [pbx1])
+    const page = await openPage(pbx1.loginUrl)
+    const relayed = (await pbx1.client.members()).map((member) => ({ ...member, connected: false }))
+    const members = [
+      { entity: pbx2.node.entity, name: 'pbx2', verdict: 'unreachable', findings: [] },
+    ]
+    const check = { agreed: true, members, alarms: [], notes: [] }
+    await page.route('**/members', (route) => route.fulfill({ json: relayed }))
+    await page.route('**/check', (route) => route.fulfill({ json: check }))
+    await page.locator('#agreement', { hasText: '1 not compared' }).waitFor({ timeout: 8000 })
+
+    await page.unrouteAll()
+    await page.locator('#agreement', { hasText: '2 servers agree' }).waitFor({ timeout: 8000 })
   })
 
   test('turns DND off without making an unreachable person look free', async () => {
@@ -190,10 +244,11 @@ describe.runIf(hasPrerequisites('chromium'))('the web UI', () => {
     expect(second.node.list('mwi')).toEqual([])
   })
 
-  fullTest('greys its lamps when the token is replaced', async () => {
+  test('keeps no token in its URL, and greys its lamps when the token is replaced', async () => {
     await using pbx1 = await NodeWithApi.start('pbx1')
     const page = await openPage(pbx1.loginUrl)
     expect(await filterOf(page)).toBe('none')
+    expect(await page.evaluate('document.URL')).toBe(`${pbx1.url}/`)
 
     const tokenFile = join(pbx1.directory, 'other-token')
     writeFileSync(tokenFile, 'the-other-token-is-secret', { mode: 0o600 })
@@ -203,7 +258,9 @@ describe.runIf(hasPrerequisites('chromium'))('the web UI', () => {
     await page.getByRole('button', { name: 'Log in again' }).waitFor()
     expect(await filterOf(page)).toBe('grayscale(1)')
     const refusal = await fetch(pbx1.url, { headers: { accept: 'text/html' } })
-    expect(await refusal.text()).toMatch(/^The token is missing or wrong/)
+    expect(await refusal.text()).toMatch(
+      /^The token is missing or wrong.*lampfield status.*http\.token/s,
+    )
   })
 
   test('agrees with the check soon after a difference has ended', async () => {

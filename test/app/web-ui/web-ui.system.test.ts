@@ -403,10 +403,13 @@ describe('the web UI', () => {
     expect(challenge.headers()['www-authenticate']).toMatch(/^Basic /)
     await logIn('the-other-token-is-secret')
 
-    const address = alpha.url.replace('//', '//anyone:the-other-token-is-secret@')
-    const pageWithCredentials = await openPage(address)
-    await pageWithCredentials.locator('#connection', { hasText: 'Live' }).waitFor()
-    await pageWithCredentials.close()
+    // A token in the URL is used once, and not again after it has been replaced.
+    await page.goto(alpha.url.replace('//', '//anyone:the-other-token-is-secret@'))
+    await page.locator('#agreement[data-tone]').waitFor()
+    await useToken('the-third-token-is-secret')
+    await logInAgainButton.click({ noWaitAfter: true })
+    await logIn('the-third-token-is-secret')
+    expect(await page.evaluate('document.URL')).not.toContain('@')
     await headedBrowser.close()
     await alpha.server.configureHttp({ host: '127.0.0.1', port: Number(new URL(alpha.url).port) })
   })

@@ -97,10 +97,17 @@ function describeEvent(event: FeedEvent, live: LiveCluster): JSX.Element {
       <b>
         <IsolatedText>{event.key}</IsolatedText>
       </b>{' '}
-      <IsolatedText>{formatValue(event.channel, event.after)}</IsolatedText>{' '}
-      <small>
-        <IsolatedText>{live.nameOf(event.owner)}</IsolatedText>
-      </small>
+      {event.expired === true ? (
+        'expired'
+      ) : (
+        <>
+          <IsolatedText>{formatValue(event.channel, event.after)}</IsolatedText>{' '}
+          <small>
+            <IsolatedText>{live.nameOf(event.owner)}</IsolatedText>
+            {event.writtenAt !== undefined && ` at ${formatTime(event.writtenAt)}`}
+          </small>
+        </>
+      )}
     </span>
   )
 }

@@ -5,6 +5,7 @@ import type { JSX } from 'preact'
 import { combineDeviceStates } from '../../../pbx/states/device-state.ts'
 import { extensionStateOf } from '../../../pbx/states/hint.ts'
 import { DisplayName, IsolatedText } from '../marks.tsx'
+import { hasCall } from '../person-status.ts'
 import { cardClassOf, formatMatchCount, PagedList, type SearchableCardProps } from './list.tsx'
 
 export function HintsCard({
@@ -25,6 +26,7 @@ export function HintsCard({
       names: [extension, displayName, ...names],
       labels: [extensionStateOf(states).text],
       state: combineDeviceStates(states.filter((state) => state !== undefined)),
+      isOnCall: names.some((name) => hasCall(name, live.states)),
     }),
   )
   return (

@@ -6,6 +6,7 @@ import type { JSX } from 'preact'
 import { DisplayName, IsolatedText } from '../marks.tsx'
 import { formatValue } from '../format.ts'
 import { mergeAliases } from '../mailbox-aliases.ts'
+import { voicemailLabels } from '../search.ts'
 import { cardClassOf, formatMatchCount, PagedList, type SearchableCardProps } from './list.tsx'
 
 export function MailboxesCard({ live, search }: SearchableCardProps): JSX.Element {
@@ -22,7 +23,7 @@ export function MailboxesCard({ live, search }: SearchableCardProps): JSX.Elemen
     ({ mailbox, aliases, name, counts, server }) =>
       search({
         names: [mailbox, name],
-        labels: counts.newMessages > 0 ? ['new messages'] : [],
+        labels: counts.newMessages > 0 ? voicemailLabels : [],
         server,
       }) ||
       // Another server may have written the alias.

@@ -19,14 +19,16 @@ interface ServerActions {
 interface ServersCardProps extends ServerActions {
   readonly members: readonly Member[]
   readonly missingServers: readonly ServerRef[]
+  readonly stoppedServers: readonly ServerRef[]
 }
 
 export function ServersCard({
   members,
   missingServers,
+  stoppedServers,
   ...actions
 }: ServersCardProps): JSX.Element {
-  const total = members.length + missingServers.length
+  const total = members.length + missingServers.length + stoppedServers.length
   return (
     <section class="card" id="servers">
       <h2>
@@ -39,21 +41,47 @@ export function ServersCard({
           <ServerItem key={member.peer} member={member} {...actions} />
         ))}
         {missingServers.map((server) => (
-          <li key={server.entity + server.name} data-status="dead" title={server.entity}>
-            <b>
-              <IsolatedText>{server.name}</IsolatedText>
-            </b>{' '}
-            <span>missing</span>
-            <small>
-              not seen since this node started
-              {actions.canWrite && <ForgetButton server={server} onForget={actions.onForget} />}
-            </small>
-          </li>
+          <UnlistedServerItem
+            key={server.entity + server.name}
+            server={server}
+            status="dead"
+            {...actions}
+          />
+        ))}
+        {stoppedServers.map((server) => (
+          <UnlistedServerItem
+            key={server.entity + server.name}
+            server={server}
+            status="left"
+            {...actions}
+          />
         ))}
       </ul>
     </section>
   )
 }
+
+/** The row of a server that the node remembers, but no longer lists as a member. */
+const UnlistedServerItem = ({
+  server,
+  status,
+  canWrite,
+  onForget,
+}: ServerActions & {
+  readonly server: ServerRef
+  readonly status: 'dead' | 'left'
+}): JSX.Element => (
+  <li data-status={status} title={server.entity}>
+    <b>
+      <IsolatedText>{server.name}</IsolatedText>
+    </b>{' '}
+    <span>{status === 'dead' ? 'missing' : 'left'}</span>
+    <small>
+      {status === 'dead' ? 'not seen since this node started' : 'its node was stopped'}
+      {canWrite && <ForgetButton server={server} onForget={onForget} />}
+    </small>
+  </li>
+)
 
 const ForgetButton = ({
   server,

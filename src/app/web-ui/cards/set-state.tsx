@@ -5,35 +5,59 @@
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import type { DeviceState } from '../../../pbx/states/device-state.ts'
-import { sendRequest } from '../api.ts'
+import { describeFailure, fetchJson, NotFoundError, sendRequest, useQuery } from '../api.ts'
+import { logFailure } from '../browser.ts'
+import { isSharedSwitch, withdrawLabelOf } from '../dialogs/switch.tsx'
 import { stateLabelOf, stateLabels } from '../format.ts'
+import type { LiveCluster } from '../live-cluster.ts'
+import { useNotices } from '../notices.tsx'
 
-export function SetStateCard({
-  showNotice,
-}: {
-  readonly showNotice: (message: string) => void
-}): JSX.Element {
+export function SetStateCard({ live }: { readonly live: LiveCluster }): JSX.Element {
+  const { showNotice } = useNotices()
   const [name, setName] = useState('')
   const [state, setState] = useState<DeviceState>('INUSE')
   // The form already shows `Custom:` in front of the input field. Strip that prefix if the user
   // typed or pasted it too.
   const bareName = name.trim().replace(/^custom:\s*/i, '')
   const device = `Custom:${bareName}`
+  const request = { key: device, query: {} }
+  const { data: explanation } = useQuery('explain', request, {
+    refreshOn: [live.states.devices.get(device), live.connection],
+  })
 
+  // A device is known to be a shared switch only once it has been set, so ask after the write.
+  const showOutcome = async (ifShared: string, ifLocal: string): Promise<void> => {
+    const response = await fetchJson('explain', request).catch((error: unknown) =>
+      logFailure('the device was not explained', error),
+    )
+    showNotice(isSharedSwitch(response?.data ?? explanation) ? ifShared : ifLocal)
+  }
   const publishState = async (): Promise<void> => {
     await sendRequest('setDeviceState', { key: device, query: { deviceState: state } })
-    showNotice(`This server reports ${device}: ${stateLabelOf(state)}`)
+    const label = stateLabelOf(state)
+    await showOutcome(
+      `${device} is set on all servers: ${label}`,
+      `This server reports ${device}: ${label}`,
+    )
   }
   const withdraw = async (): Promise<void> => {
-    await sendRequest('unsetDeviceState', { key: device })
-    showNotice(`This server no longer reports ${device}`)
+    try {
+      await sendRequest('unsetDeviceState', { key: device })
+    } catch (error) {
+      if (!(error instanceof NotFoundError)) throw error
+      return showOutcome(`${device} is already cleared`, `This server does not report ${device}`)
+    }
+    await showOutcome(
+      `${device} is cleared on all servers`,
+      `This server no longer reports ${device}`,
+    )
   }
   const submit = (event: SubmitEvent): void => {
     event.preventDefault()
     if (bareName === '') return showNotice('Type the name of the lamp first')
 
     const action = event.submitter?.id === 'unset' ? withdraw : publishState
-    action().catch(({ message }: Error) => showNotice(`That failed: ${message}`))
+    action().catch((error: Error) => showNotice(describeFailure(error)))
   }
 
   return (
@@ -64,7 +88,7 @@ export function SetStateCard({
           ))}
         </select>
         <button class="main">Set</button>
-        <button id="unset">Withdraw</button>
+        <button id="unset">{withdrawLabelOf(explanation)}</button>
       </form>
     </section>
   )

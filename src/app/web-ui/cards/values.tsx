@@ -8,11 +8,10 @@ import type { KeyContent } from '../value-edits.ts'
 import { cardClassOf, formatMatchCount, PagedList, type SearchableCardProps } from './list.tsx'
 
 interface ValuesCardProps extends SearchableCardProps {
-  readonly showNotice: (message: string) => void
   readonly onEdited: (edit: KeyContent) => void
 }
 
-export function ValuesCard({ live, search, showNotice, onEdited }: ValuesCardProps): JSX.Element {
+export function ValuesCard({ live, search, onEdited }: ValuesCardProps): JSX.Element {
   const [editedKey, setEditedKey] = useState<string>()
   // A phone book can have 100,000 values, which must not be searched again for every lamp change.
   const values = useMemo(() => live.states.sortedEntries('shared_db'), [live.states.valuesRevision])
@@ -24,16 +23,6 @@ export function ValuesCard({ live, search, showNotice, onEdited }: ValuesCardPro
       ),
     [values, search, serverNames],
   )
-
-  const onSaved = (edit: KeyContent, replaced: KeyContent): void => {
-    setEditedKey(undefined)
-    onEdited(edit)
-    if (edit.value !== undefined) return showNotice(`${edit.key} is saved`)
-
-    showNotice(`${edit.key} is deleted. Its value was "${replaced.value}".`)
-    // The button that opened the editor disappears with its row.
-    setTimeout(() => document.querySelector<HTMLElement>('#values ul')!.focus())
-  }
 
   return (
     <section class={cardClassOf(matching)} id="values">
@@ -86,7 +75,7 @@ export function ValuesCard({ live, search, showNotice, onEdited }: ValuesCardPro
         <ValueEditor
           editedKey={editedKey}
           live={live}
-          onSaved={onSaved}
+          onSaved={onEdited}
           onClose={() => setEditedKey(undefined)}
         />
       )}

@@ -3,7 +3,10 @@
  * in a dialog.
  */
 import type { ComponentChildren, JSX } from 'preact'
-import { useEffect, useRef, useState } from 'preact/hooks'
+import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
+import { describeFailure } from '../api.ts'
+import { listSurroundings, restoreFocus } from '../focus.ts'
+import { useNotices } from '../notices.tsx'
 
 interface DialogProps {
   readonly id: string
@@ -24,15 +27,11 @@ export function Dialog({
   const dialogRef = useRef<HTMLDialogElement>(null)
   const pressedRef = useRef<EventTarget | null>(null)
   useEffect(() => {
-    const opener = document.activeElement as HTMLElement
-    const list = opener.closest('ul')
+    const aroundOpener = listSurroundings(document.activeElement)
     dialogRef.current!.showModal()
 
     // The browser restores the focus only if the dialog is closed, and not if it is removed.
-    const restoreFocus = (): void => {
-      if (document.activeElement === document.body) (opener.isConnected ? opener : list)?.focus()
-    }
-    return () => queueMicrotask(restoreFocus)
+    return () => queueMicrotask(() => restoreFocus(aroundOpener))
   }, [])
 
   // Only the backdrop has the <dialog> element itself as its target, because the inner <div> covers
@@ -49,7 +48,7 @@ export function Dialog({
       onClose={onClose}
       onPointerDown={({ target }) => (pressedRef.current = target)}
       onClickCapture={(event) => event.detail > 1 && ignore(event)}
-      onKeyDownCapture={(event) => event.repeat && event.key === 'Enter' && ignore(event)}
+      onKeyDownCapture={(event) => event.repeat && isPress(event) && ignore(event)}
       onClick={closeIfOnBackdrop}
     >
       <div>
@@ -65,6 +64,9 @@ export function Dialog({
   )
 }
 
+const isPress = ({ key, target }: KeyboardEvent): boolean =>
+  key === 'Enter' || (key === ' ' && target instanceof HTMLButtonElement)
+
 /**
  * The second click of a double click, or the repetition of a held key, would hit whatever the first
  * one has made appear.
@@ -74,37 +76,45 @@ function ignore(event: Event): void {
   event.stopPropagation()
 }
 
-export function ErrorMessage({
-  error,
-}: {
-  readonly error: string | undefined
-}): JSX.Element | null {
+export function ErrorMessage({ error }: { readonly error: Error | undefined }): JSX.Element | null {
   if (error === undefined) return null
   return (
     <p class="rule" role="alert" data-tone="bad">
-      That failed: {error}
+      {describeFailure(error)}
     </p>
   )
 }
 
 interface Action {
-  /** The error message of the last action, if it failed. */
-  readonly error: string | undefined
+  /** The error of the last action, if it failed. */
+  readonly error: Error | undefined
   readonly isRunning: boolean
-  /** Does nothing while another action is running. */
-  readonly runAction: (request: () => Promise<unknown>) => void
+  /**
+   * Does nothing while another action is running. If the user closes the dialog before the action
+   * fails, a banner shows the error after the `description`, such as "You deleted desk/100."
+   */
+  readonly runAction: (description: string, request: () => Promise<unknown>) => void
+  /** Whether the user has closed the dialog since, so that another one may be open. */
+  readonly isClosed: () => boolean
 }
 
 export function useAction(): Action {
-  const [error, setError] = useState<string>()
+  const { showFailure } = useNotices()
+  const [error, setError] = useState<Error>()
   const [isRunning, setRunning] = useState(false)
-  const runAction: Action['runAction'] = (request) => {
+  const isClosedRef = useRef(false)
+  useLayoutEffect(() => () => void (isClosedRef.current = true), [])
+
+  const runAction: Action['runAction'] = (description, request) => {
     if (isRunning) return
     setError(undefined)
     setRunning(true)
     void request()
-      .catch(({ message }: Error) => setError(message))
+      .catch((failure: Error) => {
+        if (isClosedRef.current) showFailure(`${description} ${describeFailure(failure)}`)
+        else setError(failure)
+      })
       .finally(() => setRunning(false))
   }
-  return { error, isRunning, runAction }
+  return { error, isRunning, runAction, isClosed: () => isClosedRef.current }
 }

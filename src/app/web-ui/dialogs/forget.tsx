@@ -7,27 +7,24 @@ import type { EntryView } from '../../api/schemas.ts'
 import type { MailboxCounts } from '../../../pbx/states/mailbox.ts'
 import type { ServerRef } from '../absent-servers.ts'
 import { NotFoundError, sendRequest, useQuery } from '../api.ts'
+import { logFailure } from '../browser.ts'
 import { formatCount } from '../format.ts'
 import { groupBy } from '../group-by.ts'
 import type { LiveCluster } from '../live-cluster.ts'
 import { mergeAliases } from '../mailbox-aliases.ts'
+import { useNotices } from '../notices.tsx'
 import { ErrorMessage, Dialog, useAction } from './dialog.tsx'
 
 interface ForgetDialogProps {
   readonly server: ServerRef
   readonly live: LiveCluster
-  readonly showNotice: (message: string) => void
   readonly onClose: () => void
 }
 
-export function ForgetDialog({
-  server,
-  live,
-  showNotice,
-  onClose,
-}: ForgetDialogProps): JSX.Element {
+export function ForgetDialog({ server, live, onClose }: ForgetDialogProps): JSX.Element {
   const { entity, name } = server
-  const { error, isRunning, runAction } = useAction()
+  const { showNotice } = useNotices()
+  const { error, isRunning, runAction, isClosed } = useAction()
   const entries = useQuery('listEntries', { query: { channel: 'mwi' } }, { refreshOn: [] })
   const forget = async (): Promise<void> => {
     await sendRequest('forgetServer', { key: entity }).catch((failure: unknown) => {
@@ -35,8 +32,10 @@ export function ForgetDialog({
       if (!(failure instanceof NotFoundError)) throw failure
     })
     showNotice(`${name} is forgotten`)
-    onClose()
-    await live.refresh()
+    if (!isClosed()) onClose()
+    await live
+      .refresh()
+      .catch((failure: unknown) => logFailure('the members were not loaded', failure))
   }
 
   return (
@@ -49,7 +48,11 @@ export function ForgetDialog({
         {describeMailboxLoss(entries.data && countOrphanedMailboxes(entries.data, entity))}
       </p>
       <ErrorMessage error={error} />
-      <button type="button" class="main" onClick={() => runAction(forget)}>
+      <button
+        type="button"
+        class="main"
+        onClick={() => runAction(`You asked to forget ${name}.`, forget)}
+      >
         {isRunning ? 'Forgetting…' : `Forget ${name}`}
       </button>
     </Dialog>
