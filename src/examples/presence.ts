@@ -9,6 +9,8 @@ import { WebSocketServer } from 'ws'
 /** How many connections each user has, on all servers together. */
 const online = defineChannel({ name: 'online', value: isFiniteNumber, reducer: sumReducer })
 const node = createNode({ cluster: 'chat', channels: [online] })
+// A signal can arrive during the start. Not `once`: under npm, one Ctrl-C can arrive twice.
+const stopRequested = new Promise((resolve) => process.on('SIGINT', resolve).on('SIGTERM', resolve))
 await node.start()
 
 let port = 8080
@@ -51,10 +53,8 @@ function broadcast(): void {
 }
 broadcast()
 
-function stop(): void {
+void stopRequested.then(async () => {
   http.close().closeAllConnections()
   for (const socket of server.clients) socket.terminate()
-  void node.stop()
-}
-// Not `once`: under npm, one Ctrl-C can arrive twice.
-process.on('SIGINT', stop).on('SIGTERM', stop)
+  await node.stop()
+})
