@@ -3,7 +3,10 @@ import { defineChannel, isFiniteNumber, type Node } from 'lampfield'
 
 export const jobs = defineChannel({ name: 'jobs', value: isFiniteNumber })
 
-export function runIfLeader(node: Node, job: () => void): void {
-  const leader = node.leader(jobs, { servers: 3 })
-  if (leader?.status === 'self') job()
+export function runOnLeader(
+  node: Node,
+  job: (leading: AbortSignal) => Promise<void>,
+  signal?: AbortSignal,
+) {
+  return node.lead(jobs, { servers: 3, signal }, job)
 }
