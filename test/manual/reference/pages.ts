@@ -226,6 +226,8 @@ export function libraryPage(): string {
   return formatPage(
     'Library API reference',
     'This page lists all exports of the package. [The library](../library.md) is an introduction.',
+    'Most programs need only these names:',
+    formatEssentials(),
     ...modules.flatMap(([name, path]) => [
       `## ${inlineCode(name)}`,
       ...exportsOf(path)
@@ -237,6 +239,26 @@ export function libraryPage(): string {
         ]),
     ]),
   )
+}
+
+function formatEssentials(): string {
+  const purposes = {
+    defineChannel: 'names a set of keys and values, and says how they are combined',
+    createNode: 'creates the node of this process',
+    'node.start()': 'joins the cluster',
+    'node.stop()': 'leaves the cluster',
+    'node.set()': 'publishes a value',
+    'node.unset()': 'removes a value',
+    'node.get()': 'reads the value of one key',
+    'node.list()': 'reads the values of many keys',
+    'node.watch()': 'follows changes',
+    'node.lead()': 'runs a task on one server',
+    'node.settled()': 'waits until other servers have the writes',
+    'node.conditions()': 'lists current problems',
+  }
+  return Object.entries(purposes)
+    .map(([name, purpose]) => `- [${inlineCode(name)}](#${anchorOf(name)}) ${purpose}.`)
+    .join('\n')
 }
 
 type Declaration = ts.NamedDeclaration & { readonly name: ts.Identifier }
