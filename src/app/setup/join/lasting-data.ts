@@ -3,10 +3,17 @@
  * merged, the latest write of each key wins, so a former test server can overwrite and delete values
  * on every server. Only the administrator knows whether that is wanted.
  */
-import { readStoredWrites, type StoredWrite } from '../../../engine/storage/offline.ts'
+import { rmSync, writeFileSync } from 'node:fs'
+import { mergeRequestFileOf } from '../../../engine/storage/move.ts'
+import {
+  readStoredWrites,
+  storeDirectoriesIn,
+  type StoredWrite,
+} from '../../../engine/storage/offline.ts'
 import { createGlobMatcher } from '../../../engine/model/name.ts'
 import { CommandError } from '../../user-io/command-error.ts'
 import { formatCount, withPrompt, type Terminal } from '../../user-io/terminal.ts'
+import type { Invitation } from './invitation.ts'
 
 const maxKeysShown = 3
 
@@ -55,4 +62,17 @@ export async function askAboutData(
     if ((await ask('Merge it into the cluster?')) === 'yes') return 'merge'
     throw new CommandError(refusal)
   })
+}
+
+/**
+ * Lets the node's values keep their timestamps when it starts with the invitation's key and name.
+ * Without this request, the values of a lone server would yield to those of the cluster.
+ */
+export function requestMerge(dataDirectory: string, { cluster, keys }: Invitation): void {
+  if (storeDirectoriesIn(dataDirectory).length === 0) return
+
+  const file = mergeRequestFileOf(dataDirectory, cluster, keys[0]!)
+  // Root writes into a directory of the node's user here, so it must not follow a symbolic link.
+  rmSync(file, { force: true })
+  writeFileSync(file, '', { flag: 'wx', flush: true })
 }
