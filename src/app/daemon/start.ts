@@ -24,10 +24,11 @@ import { addOwnershipRemedy } from './ownership.ts'
 import { Service } from './service.ts'
 import { setStoreAsideIfRequested } from './set-aside.ts'
 import { handleSignals } from './signals.ts'
-import { addSandboxRemedy, notifySystemd, watchdogIntervalMs } from './systemd.ts'
+import { addSandboxRemedy, notifySystemd, useHomeWithKey, watchdogIntervalMs } from './systemd.ts'
 
 /** Runs a node until the process receives a signal to stop. */
 export async function runDaemon(flags: Flags, terminal: Terminal, version: string): Promise<void> {
+  useHomeWithKey(process.env)
   const autoDataDirectory = defaultDataDirectoryAtStart(terminal.env)
   const loadConfiguration = (): Configuration =>
     readConfiguration(flags, terminal.env, autoDataDirectory)
