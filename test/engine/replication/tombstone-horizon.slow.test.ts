@@ -114,7 +114,7 @@ describe('a horizon in the future', () => {
     const [loner] = await addServers(cluster, 1, options)
     loner.clockOffsetMs = yearMs
     await deleteKeys(loner, 'future', deletionsMax + 1)
-    await cluster.pass(5000)
+    await cluster.pass(8000)
     loner.clockOffsetMs = 0
     await cluster.add(1, options)
     await cluster.pass(5000)
@@ -128,5 +128,58 @@ describe('a horizon in the future', () => {
     await cluster.pass(15_000)
 
     expect(cluster.servers.map(conditionKindsOf)).toEqual([[], []])
+  })
+})
+
+describe('while a server is missing', () => {
+  /** The branch writes a key during its outage, which the office deletes later. */
+  async function cutOffBranch() {
+    const [cluster, office, branch] = await startVirtualCluster(2, options)
+    await cluster.pass(5000)
+    cluster.hub.partition([branch.name])
+    await branch.node.set(db, 'desk/1', 'older')
+    await cluster.pass(20_000)
+    await office.node.unset(db, 'desk/1')
+    await cluster.pass(1000)
+    return { cluster, office, branch }
+  }
+
+  test.for(['runs on', 'restarts', 'gets a new server'])(
+    'its older write does not undo a deletion, if the office deletes much and %s',
+    async (event) => {
+      const { cluster, office, branch } = await cutOffBranch()
+      for (const family of ['contact', 'visitor']) {
+        await deleteKeys(office, family, deletionsMax)
+        await cluster.pass(1000)
+      }
+      if (event === 'restarts') {
+        await office.stop()
+        await office.start()
+      }
+      if (event === 'gets a new server') await cluster.add(1, options)
+      await cluster.pass(90_000)
+
+      cluster.hub.heal()
+      await cluster.pass(80_000)
+
+      expect([office, branch].map(({ node }) => node.get(db, 'desk/1'))).toEqual([
+        undefined,
+        undefined,
+      ])
+      expect(tombstoneCountOf(office)).toBe(deletionsMax)
+    },
+  )
+
+  test('the number of tombstones stays bounded, and shrinks once it is forgotten', async () => {
+    const { cluster, office, branch } = await cutOffBranch()
+    for (let round = 0; round < 12; round += 1) {
+      await deleteKeys(office, `round${round}`, deletionsMax)
+      await cluster.pass(1000)
+    }
+    expect(tombstoneCountOf(office)).toBe(10 * deletionsMax)
+
+    await office.node.forget(branch.name)
+    await cluster.pass(65_000)
+    expect(tombstoneCountOf(office)).toBe(deletionsMax)
   })
 })
