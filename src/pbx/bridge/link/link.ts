@@ -466,12 +466,6 @@ export class Link {
     if (result === 'lost') this.#markerId = newMarkerId()
 
     for (const callback of callbacks) callback()
-
-    // Stop Asterisk from reporting the cached marker, which an older Lampfield would take for a
-    // real mailbox after a downgrade. Asterisk reports only the mailboxes that have its own entity
-    // ID, so send the marker again with a different entity ID.
-    const { event } = this.options
-    if (event === 'asterisk-mwi') this.publisher.send('', createSilentMarker(event))
     this.#sendNextMarkerIfNeeded()
   }
 }
