@@ -1,6 +1,8 @@
-/** Tests, in virtual time, that the voicemail counts of a forgotten server return with it. */
+/** Tests, in virtual time, what becomes of the voicemail counts of a forgotten server. */
 import { describe, expect, test } from 'vitest'
 import { startSitePair } from '../../support/bridge/site-pair.ts'
+import { VirtualSite } from '../../support/bridge/virtual-site.ts'
+import { addServers } from '../../support/virtual-cluster.ts'
 
 const mailboxes = Array.from({ length: 10 }, (_, index) => `${100 + index}@default`)
 const lastMailbox = mailboxes.at(-1)!
@@ -62,5 +64,52 @@ describe('the voicemail counts of a forgotten server', () => {
     await cluster.pass(30_000)
 
     expect(b.node.list('mwi').map(({ key }) => key)).toEqual(mailboxes.slice(0, -1))
+  })
+})
+
+describe('a mailbox that a forgotten server has in common with another', () => {
+  const lampsOf = (...sites: VirtualSite[]): boolean[] =>
+    sites.map(({ asterisk }) => asterisk.hasMessageWaiting(lastMailbox))
+
+  test.for([0, 1])('shows the %i messages of the replacement', async (newMessages) => {
+    const [cluster, a, b] = await startWithMessages()
+    b.killNode({ power: true })
+    await cluster.pass(20_000)
+    const [server] = await addServers(cluster, 1)
+    await server.stop()
+    const replacement = new VirtualSite(server)
+    replacement.asterisk.spool.set(lastMailbox, { new: newMessages, old: 0 })
+    await replacement.asterisk.start()
+    await replacement.startNode()
+    await cluster.pass(20_000)
+
+    await cluster.letRun(a.node.forget(b.server.name))
+    await cluster.pass(5000)
+
+    expect(lampsOf(a, replacement)).toEqual(Array(2).fill(newMessages > 0))
+  })
+
+  test.for([
+    ['shared', true],
+    ['auto', true],
+    ['separate', false],
+  ] as const)('with %s storage, keeps its lamp: %s', async ([mailboxStorage, isLit]) => {
+    const [cluster, a, b] = await startSitePair({}, { mailboxStorage })
+    a.asterisk.setMailbox(lastMailbox, 0)
+    await cluster.pass(1000)
+    b.asterisk.setMailbox(lastMailbox, 1)
+    await cluster.pass(8000)
+    b.killNode({ power: true })
+    await a.stopNode({ returns: true })
+    await a.startNode()
+    await cluster.pass(20_000)
+
+    await cluster.letRun(a.node.forget(b.server.name))
+    await cluster.pass(5000)
+    expect(lampsOf(a)).toEqual([isLit])
+
+    await b.startNode()
+    await cluster.pass(20_000)
+    expect(lampsOf(a, b)).toEqual([true, true])
   })
 })

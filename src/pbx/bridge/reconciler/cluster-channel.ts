@@ -114,9 +114,9 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
     return this.node.explain(this.name, key).setBy !== undefined
   }
 
-  /** Whether a key is deleted only because this server was forgotten while it was away. */
-  isForgottenWithSelf(key: string): boolean {
-    return this.#hasRole('publish') && this.node.isForgottenWithSelf(this.name, key)
+  /** If `forget` has deleted a key, returns whether it forgot this server or another one. */
+  forgottenAuthorOf(key: string): 'self' | 'other' | undefined {
+    return this.#hasRole('publish') ? this.node.forgottenAuthorOf(this.name, key) : undefined
   }
 
   /**

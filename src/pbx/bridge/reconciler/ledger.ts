@@ -32,6 +32,11 @@ export interface KeyRecord<Value extends string = string> {
    * would turn the lamp off after a catch-up or a restart.
    */
   readonly mayBeLit?: true | undefined
+  /**
+   * The counts that another server has reported since Asterisk last reported this mailbox. If the
+   * servers share their voicemail storage, these counts are right, and `observed` is out of date.
+   */
+  readonly newer?: Value | undefined
 }
 
 /**
@@ -43,6 +48,7 @@ interface StoredRecord<Value> {
   readonly unsaved: readonly Value[] | undefined
   readonly time: number | undefined
   readonly lit: true | undefined
+  readonly newer: Value | undefined
 }
 
 const emptyRecord: KeyRecord<never> = { unacknowledged: [] }
@@ -120,13 +126,13 @@ const isEmptyRecord = ({ observed, unacknowledged, syncedTime, mayBeLit }: KeyRe
   observed === undefined && unacknowledged.length === 0 && syncedTime === undefined && !mayBeLit
 
 function encodeRecord(record: KeyRecord): string {
-  const { observed, unacknowledged, unsaved, syncedTime, mayBeLit } = record
+  const { observed, unacknowledged, unsaved, syncedTime, mayBeLit, newer } = record
   const stored = { told: unacknowledged, held: observed, unsaved, time: syncedTime, lit: mayBeLit }
-  return JSON.stringify(stored satisfies StoredRecord<string>)
+  return JSON.stringify({ ...stored, newer } satisfies StoredRecord<string>)
 }
 
 function decodeRecord<Value extends string>(json: string): KeyRecord<Value> {
-  const { held, told, unsaved, time, lit } = (JSON.parse(json) ?? {}) as StoredRecord<Value>
+  const { held, told, unsaved, time, lit, newer } = (JSON.parse(json) ?? {}) as StoredRecord<Value>
   if (!Array.isArray(told)) throw new SyntaxError('a field is missing')
-  return { observed: held, unacknowledged: told, unsaved, syncedTime: time, mayBeLit: lit }
+  return { observed: held, unacknowledged: told, unsaved, syncedTime: time, mayBeLit: lit, newer }
 }
