@@ -4,7 +4,10 @@
  */
 import assert from 'node:assert/strict'
 import { entityIdOf, type VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { takeMemorySnapshot } from '../../support/memory-snapshot.ts'
 import { FaithfulCluster } from '../../support/virtual-cluster.ts'
+
+const db = 'shared_db'
 
 const scenarios = [
   copiedDisk,
@@ -14,9 +17,11 @@ const scenarios = [
   repeatedOutages,
   closedSlowLink,
   replacedSlowIncarnation,
+  restoredMemory,
+  deletionsDuringOutage,
 ]
 
-/** Runs all scenarios for a seed, and throws if one violates invariant 1, 5, 9 or 10. */
+/** Runs all scenarios for a seed, and throws if one violates invariant 1, 5, 9, 10, 12 or 13. */
 export async function simulateRareScenarios(seed: number): Promise<void> {
   for (const scenario of scenarios) {
     const cluster = new FaithfulCluster({ seed })
@@ -134,6 +139,74 @@ async function replacedSlowIncarnation(cluster: VirtualCluster): Promise<void> {
   await slow.server.start()
   await cluster.pass(1000 * cluster.random())
   await expectDropped(victim, [viewer], 45_000)
+}
+
+/**
+ * A machine writes, is restored from a snapshot with its memory, and writes again before it has
+ * reconnected. Its clock is corrected at a random step. Another server then overwrites one key.
+ */
+async function restoredMemory(cluster: VirtualCluster): Promise<void> {
+  const [machine, other] = await cluster.add(3, { channels: [db] })
+  const restore = await takeMemorySnapshot(machine)
+  const expected = new Map([['snapshot/taken', 'yes']])
+  const write = async ({ node }: VirtualServer, family: string): Promise<void> => {
+    const key = `${family}/${Math.floor(3 * cluster.random())}`
+    const value = String(cluster.random())
+    expected.set(key, value)
+    await node.set(db, key, value)
+  }
+
+  for (let step = 0; step < 5; step += 1) await write(machine, 'before')
+  await cluster.pass(20_000)
+  await restore()
+  for (let step = 0; step < 5; step += 1) {
+    if (cluster.random() < 0.2) machine.clockOffsetMs = 0
+    await write(machine, 'after')
+    await cluster.pass(200 * cluster.random())
+  }
+  machine.clockOffsetMs = 0
+  cluster.hub.heal()
+  await cluster.pass(15_000)
+  await write(other, cluster.random() < 0.5 ? 'before' : 'after')
+  await cluster.pass(15_000)
+
+  for (const { node, name } of cluster.servers) {
+    assert.deepEqual(new Map(node.snapshot(db)), expected, `invariant 13: ${name} has lost a value`)
+  }
+}
+
+/**
+ * A server writes a key while it is cut off. The others delete the key later, and then more keys
+ * than they usually remember, while they restart or get company.
+ */
+async function deletionsDuringOutage(cluster: VirtualCluster): Promise<void> {
+  const options = { channels: [db], deletionsMax: 5 }
+  const [branch, office, second] = await cluster.add(3, options)
+  await cluster.pass(5000 + 1000 * cluster.random())
+  cluster.hub.partition([branch.name])
+  await branch.node.set(db, 'desk/1', 'older')
+  await cluster.pass(3000 + 5000 * cluster.random())
+  await office.node.unset(db, 'desk/1')
+
+  for (let round = 0; round < 4; round += 1) {
+    await cluster.pass(3000 * cluster.random())
+    for (let number = 0; number < 5; number += 1) await office.node.unset(db, `r${round}/${number}`)
+
+    const event = cluster.random()
+    if (event < 0.25) await cluster.add(1, options)
+    else if (event < 0.5) {
+      second.kill()
+      if (event < 0.35) second.disk.clear()
+      await second.start()
+    }
+  }
+  await cluster.pass(8000)
+  cluster.hub.heal()
+  await cluster.pass(15_000)
+
+  for (const { node, name } of cluster.servers) {
+    assert.ok(node.get(db, 'desk/1') === undefined, `invariant 12: ${name} shows a deleted value`)
+  }
 }
 
 async function publishLamps(starting: Promise<VirtualServer[]>): Promise<VirtualServer[]> {

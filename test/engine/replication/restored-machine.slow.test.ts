@@ -43,6 +43,28 @@ describe('a machine that is restored with its memory', () => {
     },
   )
 
+  test.for([
+    ['belongs to another key', ['7']],
+    ['has been overwritten', ['7', '6', '7']],
+  ] as const)('keeps a value from before the restore, whose dot %s', async ([, values]) => {
+    const { cluster, machine, other, restore, desks } = await writeAfterSnapshot()
+    await restore()
+
+    for (const value of values) await machine.node.set(db, 'desk/bob', value)
+    await machine.node.set(db, 'desk/cleo', '8')
+    machine.clockOffsetMs = 0
+    cluster.hub.heal()
+    await cluster.pass(20_000)
+    expect(desks()).toEqual(['2', '7', '8'])
+
+    await other.node.set(db, 'desk/cleo', '9')
+    await machine.stop()
+    await machine.start()
+    await cluster.pass(20_000)
+    expect(desks()).toEqual(['2', '7', '9'])
+    expect(machine.node.list(db)).toEqual(other.node.list(db))
+  })
+
   test('publishes a write again that came before any sign, with its lifetime', async () => {
     const { cluster, machine, restore, desks } = await writeAfterSnapshot()
     const binding = new AbortController()
