@@ -61,8 +61,8 @@ describe('a step that runs once in a deployment', () => {
     const { cluster } = await startOldRelease()
     const events: string[] = []
     await deploy(cluster, events)
-    cluster.hub.partition(['server1', 'server4'])
     await deploy(cluster, events)
+    cluster.hub.partition(['server1', 'server4'])
     await cluster.pass(20_000)
     expect(events.toSorted()).toEqual([
       'server4 migrates',
