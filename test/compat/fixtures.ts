@@ -33,6 +33,8 @@ export const fixtures = [
   { since: '1.6', data: '1.5', bridge: '1.6' },
   // A known server has the number of its incarnation.
   { since: '2.0', data: '2.0', bridge: '1.6' },
+  // The store has hashes of its cluster keys.
+  { since: '3.0', data: '3.0', bridge: '1.6' },
 ] as const
 
 /** The releases that have a `bridge-*` folder. */

@@ -44,7 +44,12 @@ async function saveDisk({ disk }: VirtualServer, directory: string): Promise<voi
 
 /** Writes the data directories of two servers. The second stops before the first deletes two keys. */
 async function writeData(directory: string, absentDirectory: string): Promise<void> {
-  const options = { cluster: 'promises', channels, latestDevices: ['Custom:night*'] }
+  const options = {
+    cluster: 'promises',
+    clusterKey: '1'.repeat(64),
+    channels,
+    latestDevices: ['Custom:night*'],
+  }
   const [cluster, own, absent] = await startVirtualCluster(2, options)
   const workday = { ttlMs: 8 * hourMs }
 
