@@ -33,6 +33,8 @@ export class BridgeStore {
   readonly astDbJournal: Journal
   /** Persists the entity ID that the node adopted from Asterisk, keyed by the node's default ID. */
   readonly adoptedEntityIds: Journal
+  /** Persists the entity ID of a spare's main server, keyed by the setting `copy_of`. */
+  readonly mainEntityIds: Journal
   readonly #journals: Journal[] = []
   /** File name suffixes of the journals whose last read or write failed. */
   readonly #failingSuffixes = new Set<string>()
@@ -46,6 +48,7 @@ export class BridgeStore {
     this.mailboxJournal = this.#addJournal('.counted')
     this.astDbJournal = this.#addJournal('.switched')
     this.adoptedEntityIds = this.#addJournal('.entities')
+    this.mainEntityIds = this.#addJournal('.main')
   }
 
   async load(): Promise<void> {
