@@ -3,8 +3,11 @@
  * dialplan without the token would otherwise route calls wrongly and leave no trace.
  */
 import type { IncomingMessage } from 'node:http'
+import { join } from 'node:path'
 import type { Clock } from '../../engine/clock.ts'
+import type { Log } from '../../engine/log.ts'
 import type { Symptom } from '../../engine/model/condition.ts'
+import { RestartFile } from '../../pbx/bridge/storage/restart-file.ts'
 
 /** A dialplan that has been removed never succeeds, so its refusal is forgotten after this time. */
 const forgetAfterMs = 3_600_000
@@ -20,7 +23,32 @@ export class RefusedDialplans {
    */
   readonly #refusedAt = new Map<string, number>()
 
-  constructor(private readonly clock: Clock) {}
+  /** Passes the age of each refusal to the next process, because a restart repairs no dialplan. */
+  readonly #file: RestartFile<readonly (readonly [kind: string, ageMs: number])[]>
+
+  constructor(
+    private readonly clock: Clock,
+    dataDirectory: string,
+    log: Log,
+  ) {
+    this.#file = new RestartFile({
+      path: join(dataDirectory, 'refused-dialplans'),
+      describeFailure: () => 'the alarm for a refused dialplan will not outlast the restart',
+      log,
+    })
+  }
+
+  async restore(): Promise<void> {
+    await this.#file.consume((refusals) => {
+      for (const [kind, ageMs] of refusals) this.#refusedAt.set(kind, this.clock.now() - ageMs)
+    })
+  }
+
+  async save(): Promise<void> {
+    const now = this.clock.now()
+    const refusals = [...this.#refusedAt].map(([kind, at]) => [kind, now - at] as const)
+    if (refusals.length > 0) await this.#file.save(refusals)
+  }
 
   record({ headers, method, url = '' }: IncomingMessage, outcome: 'allowed' | 'refused'): void {
     const isFromAsterisk = headers['user-agent']?.startsWith('asterisk-libcurl-agent') === true

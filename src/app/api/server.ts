@@ -78,7 +78,7 @@ export class ApiServer {
     this.#clock = options.clock ?? systemClock
     this.#history = new EventHistory(node, this.#clock)
     this.#streams = new EventStreams(node, this.#history, this.#clock)
-    this.#refusedDialplans = new RefusedDialplans(this.#clock)
+    this.#refusedDialplans = new RefusedDialplans(this.#clock, options.dataDirectory, options.log)
     Object.assign(node.monitorPlugins.kinds, addedConditionKinds)
     node.monitorPlugins.rules.add(() => this.#collectSymptoms())
   }
@@ -123,6 +123,7 @@ export class ApiServer {
         http_refused: this.#refusedRequestCount,
       }),
     }
+    await this.#refusedDialplans.restore()
     const app = await createApp(deps, log)
     this.#handleRequest = (request, response) => app.routing(request, response)
     // Keep running if HTTP cannot be served over TCP, for example because another program has the
@@ -193,6 +194,7 @@ export class ApiServer {
       await listener.waitForRequests((request) => !isEventStream(request), deadline)
     }
 
+    await this.#refusedDialplans.save()
     this.#history.close()
     if (this.#streams.size > 0) await sleep(this.#clock, endEventGraceMs)
     for (const listener of listeners) listener.abortRequests(isEventStream)

@@ -209,6 +209,20 @@ async function startMailServer(t: TestContext): Promise<{ port: number; subjects
 }
 
 describe('on_alarm', () => {
+  test('gets the alarm of a refused dialplan again after a restart', async (t) => {
+    const server = createServerWithHook(t, 'on_alarm', 'echo "$1 $2" >> "$LAMPFIELD_DATA_DIR/runs"')
+    const address = `127.0.0.1:${await freePort()}`
+    const first = await server.start('--http', address)
+    await fetch(`http://${address}/where/PJSIP/100`, {
+      headers: { 'user-agent': 'asterisk-libcurl-agent/1.0' },
+    })
+    await expect.poll(server.readLines).toEqual(['dialplan-refused begun'])
+
+    await first.stop('SIGUSR2')
+    await server.start('--http', address)
+    await expect.poll(server.readLines).toEqual(Array(2).fill('dialplan-refused begun'))
+  })
+
   test('mails the beginning and end of each alarm with the script in the manual', async (t) => {
     if (!hasPrerequisites('curl')) t.skip()
     const { port, subjects } = await startMailServer(t)
