@@ -14,7 +14,7 @@
  * | NOT_INUSE   | INVALID, or nothing    | NOT_INUSE      | yes             |
  */
 import { beforeAll, describe, expect, test } from 'vitest'
-import { fullTest } from '../../support/full-level.ts'
+import { sizeAtLevel } from '../../support/level.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { toTuple } from '../../support/tuple.ts'
 import { sleep, until } from '../../support/wait.ts'
@@ -95,6 +95,18 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('three servers with
     await untilAllShow('Custom:ann', 'INUSE')
   })
 
+  test('a waiting caller shows only on the server of her queue', async () => {
+    const caller = { Channel: 'Local/caller@callers', Application: 'Queue', Data: 'first' }
+    await a.manager.action('Originate', { ...caller, Async: 'true' })
+    await untilAllShow('Queue:first', 'RINGING', [a])
+    // Once this later change has arrived, so would the caller.
+    await a.console('devstate change Custom:later INUSE')
+    await untilAllShow('Custom:later', 'INUSE')
+
+    expect(await b.device('Queue:first')).not.toBe('RINGING')
+    await a.console('channel request hangup all')
+  })
+
   test('a state set through the CLI overrides the state from the local Asterisk', async () => {
     await c.run('lampfield set Custom:door INUSE')
     await untilAllShow('Custom:door', 'INUSE')
@@ -132,19 +144,20 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('three servers with
     await untilAllShow('Custom:lamp', 'RINGINUSE')
   })
 
-  fullTest('a planned restart changes no lamp, however slow the machine is', async (t) => {
-    await a.run(`sed -i '1a [ "$1" = start ] && sleep 6' /usr/local/bin/lampfield`)
+  test('a planned restart changes no lamp, however slow the machine is', async (t) => {
+    const delayS = sizeAtLevel({ gate: 0, full: 6 })
+    await a.run(`sed -i '1a [ "$1" = start ] && sleep ${delayS}' /usr/local/bin/lampfield`)
     t.onTestFinished(async () => void (await a.run('sed -i 2d /usr/local/bin/lampfield')))
     const restart = async (): Promise<void> => {
       const startMs = performance.now()
       await a.run('systemctl restart lampfield')
       await untilAllAgree()
       // Confirm that the restart took longer than peers would wait for a fast machine.
-      expect(performance.now() - startMs).toBeGreaterThan(6000)
+      expect(performance.now() - startMs).toBeGreaterThan(1000 * delayS)
     }
     await a.console('devstate change Custom:restart INUSE')
     // Restart once beforehand, so that the daemon learns how long a restart takes on this machine.
-    await restart()
+    if (delayS > 0) await restart()
     await untilAllShow('Custom:restart', 'INUSE')
     const changes = await Promise.all(
       [a, b, c].map(({ manager }) => manager.watch('Custom:restart', 'INUSE')),
@@ -154,6 +167,29 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('three servers with
     // it has not received again.
     await sleep(6000)
     expect(changes.map((each) => each())).toEqual([[], [], []])
+  })
+
+  test('a warm spare ignores a copy, and takes over when the main Asterisk dies', async () => {
+    const mailboxOnB = (): Promise<string> => b.run('lampfield mwi get 100@default')
+    await c.run(`printf '[asterisk]\ncopy_of = ${a.name}\n' >>/etc/lampfield/lampfield.conf`)
+    await c.run('systemctl restart lampfield')
+    await until(async () => (await c.run('cat /var/log/lampfield')).includes('is a spare'))
+    await until(async () => (await c.run('lampfield asterisk status || true')).includes('in step'))
+
+    // The spare still shares other devices. Once this later change has arrived, so would the copy.
+    await c.run(notifyMailboxCommand(3, 0))
+    await c.console('devstate change Custom:copied INUSE')
+    await untilAllShow('Custom:copied', 'INUSE')
+    expect(await mailboxOnB()).toBe('0 new, 0 old')
+
+    await a.killAsterisk()
+    await until(async () => (await c.run('cat /var/log/lampfield')).includes('this server count'))
+    await c.run(notifyMailboxCommand(4, 0))
+    await untilAllShow('MWI:100@default', 'INUSE', [b, c])
+    expect(await mailboxOnB()).toBe('4 new, 0 old')
+
+    await a.startAsterisk()
+    await untilAllShow('MWI:100@default', 'INUSE')
   })
 
   test("the state of the daemon's own SIP endpoint is not replicated", async () => {
