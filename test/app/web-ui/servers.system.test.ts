@@ -171,6 +171,30 @@ describe.runIf(hasPrerequisites('chromium'))('the web UI', () => {
     await page.getByText('Custom:night is cleared on all servers').waitFor()
   })
 
+  test('lists a server once that has crashed under another name', async (t) => {
+    const nodeOptions = { dataDirectory: createDataDirectory() }
+    const first = await NodeWithApi.start('pbx1', [], {}, nodeOptions)
+    const entityId = '02:00:00:00:00:02'
+    const typo = await NodeProcess.start(t, {
+      name: 'pxb2',
+      entityId,
+      peers: first.node.addresses(),
+    })
+    await first.node.until(() => first.node.members().length === 2)
+    // A node saves the servers that it knows at its next heartbeat.
+    await setTimeout(1500)
+    typo.signal('SIGKILL')
+    await first.node.until(() => first.node.members().some(({ status }) => status === 'dead'))
+    await using pbx2 = await NodeWithApi.start('pbx2', [first], {}, { entityId })
+    await setTimeout(1500)
+    await pbx2.node.stop()
+    await first[Symbol.asyncDispose]()
+
+    await using second = await NodeWithApi.start('pbx1', [], {}, nodeOptions)
+    const page = await openPage(second.loginUrl)
+    await expect.poll(() => textsOf(page, '#servers li > b')).toEqual(['pbx1', 'pbx2'])
+  })
+
   test('compares again as soon as a relayed server is connected', async () => {
     await using pbx1 = await NodeWithApi.start('pbx1')
     await using pbx2 = await NodeWithApi.start('pbx2', [pbx1])

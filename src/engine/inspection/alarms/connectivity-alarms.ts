@@ -78,7 +78,8 @@ function adviceFor(cause: IsolationCause, wording: Wording): Advice {
       return {
         message: `No server answers at the peer address ${formatPeerAddress(cause.address)}.`,
         remedy:
-          'Check that the host and port are right, the host name resolves, its node runs, the WAN link is up and the port is open.',
+          'Check that the host and port are right, the host name resolves, its node runs, the WAN link is up and the port is open. ' +
+          `If that server was decommissioned, remove its address from ${wording.peers}.`,
       }
     case 'port-taken':
       return {
