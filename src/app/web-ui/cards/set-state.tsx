@@ -22,7 +22,8 @@ export function SetStateCard({ live }: { readonly live: LiveCluster }): JSX.Elem
   const device = `Custom:${bareName}`
   const request = { key: device, query: {} }
   const { data: explanation } = useQuery('explain', request, {
-    refreshOn: [live.states.devices.get(device), live.connection],
+    resetKey: device,
+    refreshOn: [live.states.devices.get(device), live.node?.startedAt],
   })
 
   // A device is known to be a shared switch only once it has been set, so ask after the write.
