@@ -8,6 +8,12 @@ import type { TcpSocket } from './virtual-tcp.ts'
 
 const messageBytes = { openStream: 50, ping: 1 }
 
+/**
+ * A stream sends its data in frames. Its flow-control window is the most of one response that other
+ * messages have to wait behind.
+ */
+const streamBytes = { frame: 64 * 1024, window: 256 * 1024 }
+
 /** @internal A peer to which a node has at least one connection. Dials that cross leave two. */
 export interface Peer {
   readonly id: string
@@ -35,6 +41,12 @@ export interface ConnectionOwner {
 }
 
 type ResponseItem = Uint8Array | 'end' | Error
+
+/** A piece of a response. Only the last frame of a part has the `item`. */
+interface Frame {
+  readonly bytes: number
+  readonly item?: ResponseItem
+}
 
 /** @internal The response to a request, which arrives in parts. */
 export interface PendingResponse {
@@ -105,16 +117,18 @@ export class Connection {
 
     const inbox: ResponseItem[] = []
     let wake: (() => void) | undefined
-    let lastItemAt = clock.now()
-    const push = (item: ResponseItem): void => {
+    let lastFrameAt = clock.now()
+    const push = (item: ResponseItem | undefined): void => {
+      lastFrameAt = clock.now()
+      if (item === undefined) return
+
       inbox.push(item)
-      lastItemAt = clock.now()
       wake?.()
     }
     const onClose = (): void =>
       push(new LampfieldError('peer-unreachable', 'the connection closed'))
     const failIfIdle = (): void => {
-      const remainingMs = lastItemAt + limits.stepTimeoutMs - clock.now()
+      const remainingMs = lastFrameAt + limits.stepTimeoutMs - clock.now()
       if (remainingMs > 1) {
         cancelTimeout = clock.after(remainingMs, failIfIdle)
         return
@@ -138,16 +152,41 @@ export class Connection {
     }
   }
 
-  #respond(data: Uint8Array, push: (item: ResponseItem) => void): void {
-    const { owner, socket, peer } = this
-    let last: ResponseItem = 'end'
-    try {
-      for (const part of owner.handlers!.onRequest(peer!.id, data)) {
-        socket.send(part.length, 'other', () => push(part))
+  #respond(data: Uint8Array, push: (item: ResponseItem | undefined) => void): void {
+    const { socket } = this
+    const frames = this.#createResponse(data)
+    let bytesInFlight = 0
+
+    const fillWindow = (): void => {
+      while (bytesInFlight < streamBytes.window && socket.isOpen) {
+        const { done, value: frame } = frames.next()
+        if (done === true) return
+
+        bytesInFlight += frame.bytes
+        socket.send(frame.bytes, 'other', () => {
+          push(frame.item)
+          const wasFull = bytesInFlight >= streamBytes.window
+          bytesInFlight -= frame.bytes
+          if (wasFull) socket.path.from.run(fillWindow)
+        })
       }
-    } catch (cause) {
-      last = new LampfieldError('peer-unreachable', 'its response was cut off', { cause })
     }
-    socket.send(0, 'other', () => push(last))
+    fillWindow()
+  }
+
+  *#createResponse(data: Uint8Array): Generator<Frame, void> {
+    try {
+      for (const part of this.owner.handlers!.onRequest(this.peer!.id, data)) {
+        let bytes = part.length
+        for (; bytes > streamBytes.frame; bytes -= streamBytes.frame) {
+          yield { bytes: streamBytes.frame }
+        }
+        yield { bytes, item: part }
+      }
+      yield { bytes: 0, item: 'end' }
+    } catch (cause) {
+      const item = new LampfieldError('peer-unreachable', 'its response was cut off', { cause })
+      yield { bytes: 0, item }
+    }
   }
 }

@@ -231,18 +231,29 @@ export class TcpSocket {
     const { path } = this
     const { clock } = path.lan
     while (this.#cancelWait === undefined && this.#inFlightCount < this.#packets.length) {
-      const now = clock.now()
-      const { bufferFreeAt } = path
-      if (bufferFreeAt > now + 0.001) return this.#transmitAfter(bufferFreeAt - now)
-
-      const delayMs = this.#transmitPacket(this.#packets[this.#inFlightCount]!)
-      this.#inFlightCount += 1
-      this.#lastArrivalAt = Math.max(this.#lastArrivalAt, now + delayMs)
-      const generation = this.#generation
-      clock.after(this.#lastArrivalAt - now, () => {
-        if (generation === this.#generation) this.#onPacketArrival()
-      })
+      const waitMs = path.bufferFreeAt - clock.now()
+      if (waitMs <= 0.001) this.#transmitNextPacket()
+      else this.#cancelWait = clock.after(waitMs, () => this.#onTurn())
     }
+  }
+
+  /** Transmits even if the buffer is full again, or one busy connection would starve all others. */
+  #onTurn(): void {
+    if (this.#inFlightCount < this.#packets.length) this.#transmitNextPacket()
+    this.retransmitNow()
+  }
+
+  #transmitNextPacket(): void {
+    const { clock } = this.path.lan
+    const now = clock.now()
+    const delayMs = this.#transmitPacket(this.#packets[this.#inFlightCount]!)
+    this.#inFlightCount += 1
+    this.#lastArrivalAt = Math.max(this.#lastArrivalAt, now + delayMs)
+
+    const generation = this.#generation
+    clock.after(this.#lastArrivalAt - now, () => {
+      if (generation === this.#generation) this.#onPacketArrival()
+    })
   }
 
   /** Returns the milliseconds until the packet arrives. */
