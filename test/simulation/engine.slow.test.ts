@@ -6,6 +6,7 @@ import { simulateRareScenarios } from './generators/rare-scenarios.ts'
 import type { HistoryOptions } from './generators/settings.ts'
 import { simulateSites } from './generators/sites.ts'
 import { simulateTopology } from './generators/topologies/history.ts'
+import { simulateTransfers } from './generators/transfers.ts'
 import { seedsOf, withRepeatCommand, type Seeds } from './seeds.ts'
 import { fullDescribe } from '../support/full-level.ts'
 
@@ -33,6 +34,7 @@ const suites: Suite[] = [
   { flags: '--lasting --mixed', simulate: simulateLasting, options: mixed, gate: 1, full: 8 },
   { flags: '--joins', simulate: simulateJoins, gate: 3, full: 32 },
   { flags: '--joins --mixed', simulate: simulateJoins, options: mixed, gate: 1, full: 12 },
+  { flags: '--transfers', simulate: simulateTransfers, gate: 3, full: 20 },
   { flags: '--scenes', simulate: simulateRareScenarios, gate: 1, full: 5 },
 ]
 

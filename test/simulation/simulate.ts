@@ -12,6 +12,7 @@ import { simulateRareScenarios } from './generators/rare-scenarios.ts'
 import type { HistoryOptions } from './generators/settings.ts'
 import { simulateSites } from './generators/sites.ts'
 import { simulateTopology } from './generators/topologies/history.ts'
+import { simulateTransfers } from './generators/transfers.ts'
 import { deadlineKinds } from './oracle/deadlines.ts'
 import { createHistoryCommand, runHistories, type HistoryFlags } from './run-histories.ts'
 
@@ -21,6 +22,7 @@ const kinds = {
   topologies: { run: simulateTopology, help: 'random topologies with overlapping faults' },
   lasting: { run: simulateLasting, help: 'deletions, expiries, wrong clocks and damaged disks' },
   joins: { run: simulateJoins, help: 'empty servers that join across a WAN link' },
+  transfers: { run: simulateTransfers, help: 'long transfers across a narrow link' },
   scenes: { run: simulateRareScenarios, help: 'short scripted histories of rare situations' },
 }
 type Kind = keyof typeof kinds

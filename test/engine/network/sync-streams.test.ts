@@ -1,11 +1,15 @@
-/** Counts the parts of a sync response that are read in each turn of the event loop. */
+/** Tests how a sync response is read from a real stream. */
 import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
+import { setImmediate } from 'node:timers/promises'
 import { gossipsub } from '@chainsafe/libp2p-gossipsub'
+import type { Stream } from '@libp2p/interface'
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { systemClock } from '../../../src/engine/clock.ts'
 import { silentLog } from '../../../src/engine/log.ts'
 import { createIdentity } from '../../../src/engine/network/identity.ts'
 import { createLibp2pNode, type Libp2pNode } from '../../../src/engine/network/libp2p-node.ts'
+import { limits } from '../../../src/engine/network/limits.ts'
 import { sendSyncRequest, serveSyncRequest } from '../../../src/engine/network/sync-streams.ts'
 import { Telemetry } from '../../../src/engine/telemetry.ts'
 
@@ -69,7 +73,7 @@ async function countPartsPerTurn(response: Response): Promise<number[]> {
     if (isNewTurn) {
       isNewTurn = false
       counts.push(0)
-      setImmediate(() => (isNewTurn = true))
+      void setImmediate().then(() => (isNewTurn = true))
     }
     counts[counts.length - 1]! += 1
     now += partMs
@@ -88,5 +92,28 @@ describe('reading a sync response', () => {
 
   test('does not yield within a short response that was slow to arrive', async () => {
     expect(await countPartsPerTurn({ parts: 10, partBytes: 100, delayMs: 50 })).toEqual([10])
+  })
+
+  test('waits for a part that takes longer than the timeout, while its bytes arrive', async () => {
+    const [client, server] = [await startNode(), await startNode()]
+    const connection = await client.dial(server.getMultiaddrs())
+    let response: Stream | undefined
+    await server.handle('/sync', (stream) => {
+      stream.addEventListener('message', () => (response = stream))
+    })
+
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
+    onTestFinished(() => void vi.useRealTimers())
+    const firstPart = sendSyncRequest(connection, '/sync', Buffer.from('all')).next()
+    while (response === undefined) await setImmediate()
+
+    const incoming = connection.streams.find(({ protocol }) => protocol === '/sync')!
+    for (const byte of [3, ...Buffer.from('abc')]) {
+      vi.advanceTimersByTime(0.6 * limits.stepTimeoutMs)
+      response.send(Uint8Array.of(byte))
+      await once(incoming, 'message')
+      await setImmediate()
+    }
+    expect(String(Buffer.from((await firstPart).value))).toBe('abc')
   })
 })
