@@ -110,6 +110,10 @@ export class Connections {
     if (outgoing.indexOf(connection) > 0) this.close(connection)
   }
 
+  closeIfNotOnly(connection: Connection): void {
+    if (this.node.getConnections(connection.remotePeer).length > 1) this.close(connection)
+  }
+
   /** Closes the peer's other connections, and returns whether it had any. */
   keepOnly(kept: Connection): boolean {
     const others = this.node.getConnections(kept.remotePeer).filter(({ id }) => id !== kept.id)

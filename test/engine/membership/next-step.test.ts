@@ -22,6 +22,7 @@ function seedWith(fields: Fields, address = 'a'): Candidate {
     isTemporary = false,
     presence = 'missing',
     dialDelayMs = 0,
+    mayBeBalanced = false,
     ...state
   } = fields
   return {
@@ -30,7 +31,7 @@ function seedWith(fields: Fields, address = 'a'): Candidate {
       { phase: 'unanswered', attemptedAt: 60_000 },
       state,
     ),
-    context: { isConfigured, isTemporary, presence, dialDelayMs },
+    context: { isConfigured, isTemporary, presence, dialDelayMs, mayBeBalanced },
   }
 }
 
@@ -42,6 +43,12 @@ function stepOf(fields: Fields): [string, number] {
 }
 
 describe('the next step of a seed', () => {
+  test('row 0: is another dial of an address that may be balanced, ten times', () => {
+    const fields = { presence: 'connected', phase: 'reached', mayBeBalanced: true } as const
+    expect(stepOf({ ...fields, redialCount: 9 })).toEqual(['redial', 63_000])
+    expect(stepOf({ ...fields, redialCount: 10 })).toEqual(['none', Infinity])
+  })
+
   test('row 1: is nothing if a neighbour is there', () => {
     expect(stepOf({ presence: 'connected', phase: 'new' })).toEqual(['none', Infinity])
   })

@@ -58,7 +58,7 @@ const maxConcurrentDials = 4
 export interface DiallerDependencies extends SeedsDependencies {
   readonly network: Pick<
     Network,
-    'dial' | 'isArriving' | 'isListening' | 'isServing' | 'lookUp' | 'isRefused'
+    'dial' | 'redial' | 'isArriving' | 'isListening' | 'isServing' | 'lookUp' | 'isRefused'
   >
   readonly detector: Pick<FailureDetector, 'isSilent' | 'hasTimedOut'>
   readonly events: EventSink<MembershipEvent>
@@ -203,6 +203,7 @@ export class Dialler {
       const { action, at } = nextStepOf(seed, this.seeds.contextOf(seed))
       if (now < at) continue
       if (action === 'dial') this.#dialUnlessRedundant(seed, now)
+      if (action === 'redial') this.#run(`the dial of ${seed.address}`, this.#redial(seed))
       if (action === 'extra-probe') this.#run(`the probe of ${seed.address}`, this.#probe(seed))
     }
     for (const seed of this.#dials.keys()) this.#probeSiblingsIfLate(seed, now)
@@ -350,6 +351,17 @@ export class Dialler {
       this.#dials.delete(seed)
       this.scheduleTick(0)
     }
+  }
+
+  async #redial(seed: Seed): Promise<void> {
+    const { network, memberlist, clock } = this.deps
+    seed.onRedialStarted(clock.now())
+    const peer = await network.redial?.(seed.address, seed.responseTimeoutMs)
+    const isNew =
+      peer !== undefined &&
+      peer !== memberlist.self.peer &&
+      memberlist.find(peer)?.description === undefined
+    if (isNew) seed.onNewNodeFound()
   }
 
   async #probe(seed: Seed): Promise<void> {
