@@ -155,19 +155,19 @@ const plainApache = [
 ] as const
 
 const passwordFile = pathInDirectory('passwords')
-const tokenLineOf = (directive: string): string =>
-  example('monitoring.md', directive).replace('TOKEN', token)
+const apacheTokenLine = example('monitoring.md', 'RequestHeader').replace('TOKEN', token)
+const nginxTokenLine = example('monitoring.md', 'proxy_set_header').replace('TOKEN', token)
 const apacheWithPasswords = `${apacheExample}
   <Location /lamps/>
     AuthType Basic
     AuthName lamps
     AuthUserFile ${passwordFile}
     Require valid-user
-    ${tokenLineOf('RequestHeader')}
+    ${apacheTokenLine}
   </Location>`
 const nginxWithPasswords = nginxExample.replace(
   'location / {',
-  `$& auth_basic lamps; auth_basic_user_file ${passwordFile}; ${tokenLineOf('proxy_set_header')}`,
+  `$& auth_basic lamps; auth_basic_user_file ${passwordFile}; ${nginxTokenLine}`,
 )
 
 describe('a reverse proxy', () => {
