@@ -5,6 +5,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
+import { formatTime } from '../../../src/app/user-io/terminal.ts'
 import { cli } from '../../support/cli.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
 import { fetchWithToken } from '../../support/http-token.ts'
@@ -56,6 +57,18 @@ describe('the routes for the dialplan', () => {
 })
 
 describe('explain', () => {
+  test('dates a write that the node has missed, and marks the gap', async () => {
+    await using alpha = await NodeWithApi.start('alpha')
+    await alpha.node.set('shared_db', 'desk/1', 'Ann')
+    const writtenAt = formatTime(alpha.node.explain('shared_db', 'desk/1').entries[0]!.time)
+    await using beta = await NodeWithApi.start('beta', [alpha])
+    await beta.node.until((node) => node.get('shared_db', 'desk/1'))
+
+    const { out } = await cli(['explain', 'desk/1', '--since', '1h', '--data-dir', beta.directory])
+    expect(out).toContain(`${writtenAt}  desk/1: nothing -> Ann by alpha (received at `)
+    expect(out).toMatch(/Changes made on alpha until .* may be missing/)
+  })
+
   test('shows an empty value as empty, without the note for phones', async () => {
     await using alpha = await NodeWithApi.start('alpha')
     await using beta = await NodeWithApi.start('beta', [alpha])
