@@ -14,8 +14,9 @@ export async function serve(node: Node, handleRequest: RequestListener): Promise
   const server = createServer(handleRequest)
   console.log('Looking for other copies...')
   await node.until(() => signal.aborted || node.isReady())
-  if (!signal.aborted)
+  if (!signal.aborted) {
     console.log(`Listening on http://127.0.0.1:${await listenOnFreePort(server)}/`)
+  }
 
   function stop(): void {
     // Close the web server first, because its requests need the node.

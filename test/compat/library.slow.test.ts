@@ -446,7 +446,7 @@ describe('the library interface of 0.2', () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, b]: VirtualServer[] = await cluster.add(2, { entityId: entityIdOf(9) })
     const alarms: AlarmEvent[] = []
-    a!.node.addEventListener('alarm', ({ detail }) => void alarms.push(detail))
+    a.node.addEventListener('alarm', ({ detail }) => void alarms.push(detail))
     expect(await cluster.until(() => alarms.length > 0, 10_000)).toBeDefined()
     const conflict = {
       kind: 'entity-conflict',
@@ -455,7 +455,7 @@ describe('the library interface of 0.2', () => {
       phase: 'begun',
     } as const
     expect(alarms).toContainEqual(expect.objectContaining(conflict satisfies AlarmEvent))
-    await b!.stop()
+    await b.stop()
     expect(
       await cluster.until(() => alarms.some(({ phase }) => phase === 'over'), 30_000),
     ).toBeDefined()
@@ -473,8 +473,8 @@ describe('the library interface of 0.2', () => {
     expect([own.name, own.message, own.cause]).toEqual(['LampfieldError', 'a reason', 1])
     expect(codeOf(() => idle.entity)).toBe('not-running' satisfies ErrorCode)
     expect(codeOf(() => createNode({ cluster: '' }))).toBe('invalid-argument' satisfies ErrorCode)
-    expect(codeOf(() => a!.node.get('presence', 'x'))).toBe('channel-closed' satisfies ErrorCode)
-    await expect(a!.node.set('mwi', '1@a', 1 as never)).rejects.toMatchObject({
+    expect(codeOf(() => a.node.get('presence', 'x'))).toBe('channel-closed' satisfies ErrorCode)
+    await expect(a.node.set('mwi', '1@a', 1 as never)).rejects.toMatchObject({
       code: 'invalid-argument',
     })
     // These assignments check at compile time that the error codes and alarm kinds still exist.
@@ -560,9 +560,9 @@ describe('the library interface of 0.2', () => {
     await clock.advance(5, () => {})
     const [a, b] = await cluster.add(2)
     expect(await cluster.settle()).toBeDefined()
-    await cluster.letRun(a!.node.set('device_state', 'Custom:a', 'INUSE'))
+    await cluster.letRun(a.node.set('device_state', 'Custom:a', 'INUSE'))
     const shows = (state: DeviceState | undefined) => (): boolean =>
-      b!.node.get('device_state', 'Custom:a') === state
+      b.node.get('device_state', 'Custom:a') === state
     expect(await cluster.until(shows('INUSE'), 1000, 5)).toBeDefined()
     for (const cut of [
       () => hub.cut('server1', 'server2'),
@@ -579,20 +579,20 @@ describe('the library interface of 0.2', () => {
     hub.pause('server1')
     await cluster.pass(100)
     hub.resume('server1')
-    a!.kill({ power: true })
+    a.kill({ power: true })
     expect(await cluster.until(shows(undefined), 30_000)).toBeDefined()
-    a!.clockOffsetMs = -1000
-    a!.workMs = 0
+    a.clockOffsetMs = -1000
+    a.workMs = 0
     expect([
-      a!.name,
-      a!.options.entityId,
-      a!.disk.has('entry/device_state/Custom:a'),
-      a!.cluster,
+      a.name,
+      a.options.entityId,
+      a.disk.has('entry/device_state/Custom:a'),
+      a.cluster,
     ]).toEqual(['server1', entityIdOf(1), true, cluster])
-    await a!.start({}, (node) => expect(node.status).toBe('idle'))
+    await a.start({}, (node) => expect(node.status).toBe('idle'))
     expect(await cluster.until(shows('INUSE'), 30_000)).toBeDefined()
     expect([cluster.servers.length, cluster.random() < 1]).toEqual([2, true])
-    await a!.stop({ returnMs: 0 })
+    await a.stop({ returnMs: 0 })
   })
 
   test('still type-checks', () => {

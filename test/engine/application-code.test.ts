@@ -30,11 +30,11 @@ describe('a channel callback that throws for a key written by another node', () 
     async ([, lasting, options]) => {
       const cluster = new FaithfulCluster({ seed: 1 })
       const [writer] = await cluster.add(1, { channels: [defineChannel({ ...notes, lasting })] })
-      for (const key of ['bad', 'good']) await writer!.node.set('notes', key, 'x')
+      for (const key of ['bad', 'good']) await writer.node.set('notes', key, 'x')
       const [reader] = await cluster.add(1, {
         channels: [defineChannel({ ...notes, lasting, ...options })],
       })
-      const { node } = reader!
+      const { node } = reader
       const alarms = () => node.members().flatMap(({ alarmDetails }) => alarmDetails)
 
       await cluster.waitFor(() => node.hasJoined())
@@ -43,7 +43,7 @@ describe('a channel callback that throws for a key written by another node', () 
         { kind: 'value-refused', sentence: expect.stringContaining('unexpected key') },
       ])
 
-      await writer!.node.unset('notes', 'bad')
+      await writer.node.unset('notes', 'bad')
       await waitUntil(cluster, () => alarms().length === 0, 70_000, 500)
     },
   )
@@ -56,15 +56,15 @@ describe('a reducer whose explanation throws', () => {
     }
     const channel = defineChannel({ ...notes, reducer: { ...latestReducer<string>(), explain } })
     const [server] = await new FaithfulCluster({ seed: 1 }).add(1, { channels: [channel] })
-    await server!.node.set(channel, 'a', 'x')
-    expect(server!.node.explain(channel, 'a').rule).toBe('The reducer throws "no words".')
+    await server.node.set(channel, 'a', 'x')
+    expect(server.node.explain(channel, 'a').rule).toBe('The reducer throws "no words".')
   })
 })
 
 describe('until()', () => {
   test('rejects with the error of its condition', async () => {
     const [server] = await new FaithfulCluster({ seed: 1 }).add(1)
-    await expect(server!.node.until(() => throwForBadKey(true)('bad'))).rejects.toThrow(
+    await expect(server.node.until(() => throwForBadKey(true)('bad'))).rejects.toThrow(
       'unexpected key',
     )
   })
@@ -72,7 +72,7 @@ describe('until()', () => {
   test('rejects when its signal is aborted during the wait', async () => {
     const [server] = await new FaithfulCluster({ seed: 1 }).add(1)
     const controller = new AbortController()
-    const waiting = server!.node.until(() => false, { signal: controller.signal })
+    const waiting = server.node.until(() => false, { signal: controller.signal })
     controller.abort()
     await expect(waiting).rejects.toMatchObject({ code: 'aborted' })
   })
@@ -90,7 +90,7 @@ describe('a result of the library', () => {
 
   test('can be mutated without affecting the node', async () => {
     const cluster = new FaithfulCluster({ seed: 1 })
-    const [{ node } = expect.unreachable()] = await cluster.add(2)
+    const [{ node }] = await cluster.add(2)
     node.introduce(() => ({ page: 'here' }))
     node.addEventListener('change', ({ detail }) => wipe([detail.before, detail.after]))
     await node.set('mwi', '100@default', { newMessages: 1, oldMessages: 0 })
@@ -116,7 +116,7 @@ describe('a result of the library', () => {
 
   test('refuses changes if it is the snapshot that all readers share', async () => {
     const [server] = await new FaithfulCluster({ seed: 1 }).add(1)
-    const snapshot = server!.node.snapshot('device_state') as Map<string, string>
+    const snapshot = server.node.snapshot('device_state') as Map<string, string>
     expect(() => snapshot.set('PJSIP/100', 'INUSE')).toThrow('a snapshot cannot be changed')
     expect(Object.isFrozen(snapshot)).toBe(true)
   })

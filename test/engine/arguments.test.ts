@@ -25,7 +25,7 @@ function collectWarnings(): string[] {
 
 async function startNode(options: object = {}): Promise<any> {
   const [server] = await new FaithfulCluster({ seed: 1 }).add(1, options)
-  return server!.node
+  return server.node
 }
 
 describe('the arguments of the library', () => {
@@ -64,7 +64,7 @@ describe('the arguments of the library', () => {
     const cluster = new FaithfulCluster({ seed: 1 })
     const [server] = await cluster.add(2, { channels })
 
-    expect(await cluster.letRun(server!.node.settled())).toMatchObject({ agreed: true })
+    expect(await cluster.letRun(server.node.settled())).toMatchObject({ agreed: true })
     expect(warnings).toEqual([])
   })
 

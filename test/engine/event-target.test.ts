@@ -5,7 +5,7 @@ import { FaithfulCluster } from '../support/virtual-cluster.ts'
 describe('a listener', () => {
   test.for(['aborted', 'removed'])('is not called once an earlier one has %s it', async (how) => {
     const [server] = await new FaithfulCluster({ seed: 1 }).add(1)
-    const { node } = server!
+    const { node } = server
     const controller = new AbortController()
     const second = vi.fn()
     const third = vi.fn()

@@ -386,9 +386,9 @@ describe('invariant 6: only the author changes its entries', () => {
     cluster.hub.cut('server1', 'server3')
     const [c] = await cluster.add(1)
     await cluster.pass(5000)
-    expect([stateOf(c!, 'server1'), stateOf(c!, 'server2')]).toEqual([undefined, 'RINGING'])
+    expect([stateOf(c, 'server1'), stateOf(c, 'server2')]).toEqual([undefined, 'RINGING'])
     cluster.hub.heal()
-    await waitUntil(cluster, () => stateOf(c!, 'server1') === 'RINGING', 12_000)
+    await waitUntil(cluster, () => stateOf(c, 'server1') === 'RINGING', 12_000)
   })
 })
 
@@ -406,8 +406,8 @@ describe('invariant 7: memory is proportional to the live entries', () => {
     respondUncompressed(a)
     const [b] = await cluster.add(1)
     await cluster.pass(1000)
-    expect(b!.node.list('device_state')).toHaveLength(100)
-    expect(b!.node.stats()['bytes_in']).toBeLessThan(50_000)
+    expect(b.node.list('device_state')).toHaveLength(100)
+    expect(b.node.stats()['bytes_in']).toBeLessThan(50_000)
   })
 
   test('keys that were published and then removed are not sent to a new server', async () => {
@@ -422,8 +422,8 @@ describe('invariant 7: memory is proportional to the live entries', () => {
     respondUncompressed(a)
     const [b] = await cluster.add(1)
     await cluster.pass(1000)
-    expect(b!.node.hasJoined()).toBe(true)
-    expect(b!.node.stats()['bytes_in']).toBeLessThan(20_000)
+    expect(b.node.hasJoined()).toBe(true)
+    expect(b.node.stats()['bytes_in']).toBeLessThan(20_000)
   })
 
   test('removed keys are not sent to a new server', async () => {
@@ -437,8 +437,8 @@ describe('invariant 7: memory is proportional to the live entries', () => {
     cluster.hub.cut('server1', 'server3')
     const [c] = await cluster.add(1)
     await cluster.pass(3000)
-    for (const server of [b, c!]) expect(server.node.list('device_state')).toHaveLength(10)
-    expect(c!.node.stats()['bytes_in']).toBeLessThan(50_000)
+    for (const server of [b, c]) expect(server.node.list('device_state')).toHaveLength(10)
+    expect(c.node.stats()['bytes_in']).toBeLessThan(50_000)
   })
 })
 
@@ -481,10 +481,10 @@ describe('invariant 8: an acknowledged write arrives', () => {
     // compaction.
     for (let start = 0; start < 30; start += 1) {
       const [b] = await cluster.add(1)
-      b!.workMs = 0.1
+      b.workMs = 0.1
       await writeChanges(53)
-      expect(b!.node.list('device_state').length).toBe(1000)
-      await b!.stop()
+      expect(b.node.list('device_state').length).toBe(1000)
+      await b.stop()
     }
   })
 
@@ -496,16 +496,16 @@ describe('invariant 8: an acknowledged write arrives', () => {
     })
     const [a, b] = await cluster.add(2, { channels: [notes] })
     for (let number = 0; number < 1000; number += 1) {
-      void a!.node.set(notes, `${number}`, '語'.repeat(4094))
+      void a.node.set(notes, `${number}`, '語'.repeat(4094))
     }
-    void a!.node.set(notes, 'last', 'arrived')
-    await waitUntil(cluster, () => b!.node.get(notes, 'last') === 'arrived', 5000, 100)
+    void a.node.set(notes, 'last', 'arrived')
+    await waitUntil(cluster, () => b.node.get(notes, 'last') === 'arrived', 5000, 100)
     // Record the size of each part of a sync response, because the real libp2p network accepts at
     // most 4 MiB per part.
-    const { onRequest } = a!.network.handlers!
+    const { onRequest } = a.network.handlers!
     const sizes: number[] = []
-    a!.network.handlers = {
-      ...a!.network.handlers!,
+    a.network.handlers = {
+      ...a.network.handlers!,
       *onRequest(peer, request) {
         for (const part of onRequest(peer, withoutCompression(request))) {
           sizes.push(part.length)
@@ -515,7 +515,7 @@ describe('invariant 8: an acknowledged write arrives', () => {
     }
     cluster.hub.cut('server2', 'server3')
     const [c] = await cluster.add(1, { channels: [notes] })
-    await waitUntil(cluster, () => c!.node.list(notes).length === 1001, 10_000, 100)
+    await waitUntil(cluster, () => c.node.list(notes).length === 1001, 10_000, 100)
     expect(Math.max(...sizes)).toBeLessThan(1024 * 1024)
   })
 

@@ -19,7 +19,7 @@ type TwoServers = [VirtualServer, VirtualServer]
  */
 async function startOffice(moreValues = 0): Promise<VirtualCluster> {
   const cluster = new FaithfulCluster({ seed: 1 })
-  const [a, b] = (await cluster.add(2, { channels })) as TwoServers
+  const [a, b] = await cluster.add(2, { channels })
   await a.node.set(db, 'site/mode', 'night')
   await cluster.pass(2000)
   await b.node.set(db, 'site/mode', 'day')
@@ -57,7 +57,7 @@ describe('invariant 12: a replaced value is never shown', () => {
   test('if it was deleted while its server restarts, and the tombstone is gone', async () => {
     const cluster = new FaithfulCluster({ seed: 1 })
     const options = { channels, deletionsMax: 0 }
-    const [a, b] = (await cluster.add(2, options)) as TwoServers
+    const [a, b] = await cluster.add(2, options)
     await b.node.set(db, 'site/mode', 'night')
     await cluster.pass(2000)
     // During a planned restart, the other servers keep the feed with the value.
@@ -67,9 +67,9 @@ describe('invariant 12: a replaced value is never shown', () => {
 
     cluster.hub.line(['server3'], { roundTripMs: 250 })
     const [branch] = await cluster.add(1, { ...options, peers: ['server1'] })
-    const modes = recordModes(branch!)
+    const modes = recordModes(branch)
     await cluster.pass(20_000)
-    expect(branch!.node.members()).toHaveLength(3)
+    expect(branch.node.members()).toHaveLength(3)
     expect(modes).toEqual([])
   })
 
@@ -79,8 +79,8 @@ describe('invariant 12: a replaced value is never shown', () => {
       const cluster = await startOffice(10)
       const wanLink = cluster.hub.line(['server3'])
       const [branch] = await cluster.add(1, { channels, peers: ['server1'] })
-      const modes = recordModes(branch!)
-      interruptSync(branch!, parts, () => void (wanLink.isOut = true))
+      const modes = recordModes(branch)
+      interruptSync(branch, parts, () => void (wanLink.isOut = true))
 
       await cluster.waitFor(() => wanLink.isOut)
       await cluster.pass(20_000)
@@ -124,8 +124,8 @@ describe('invariant 19: servers that were killed during their first sync', () =>
 
     for (const server of branch) server.kill()
     for (const server of branch) await server.start()
-    await cluster.waitFor(() => branch[0]!.node.hasJoined(), 120_000)
-    expect(branch[0]!.node.snapshot(db).size).toBe(5000)
+    await cluster.waitFor(() => branch[0].node.hasJoined(), 120_000)
+    expect(branch[0].node.snapshot(db).size).toBe(5000)
   })
 })
 
@@ -144,8 +144,8 @@ describe('invariant 19: servers of a branch that restart with their disks', () =
       wanLink.isOut = false
       await cluster.servers[0]!.node.set(db, 'desk/new', 'Ann')
       for (const server of branch) await server.start()
-      await cluster.waitFor(() => branch[0]!.node.readiness.isReadable)
-      expect(branch[0]!.node.get(db, 'desk/new')).toBe('Ann')
+      await cluster.waitFor(() => branch[0].node.readiness.isReadable)
+      expect(branch[0].node.get(db, 'desk/new')).toBe('Ann')
     },
   )
 })
@@ -160,9 +160,9 @@ describe('invariant 19: a server that restarts with its disk', () => {
     // restart. Only the configured peer can then make it wait.
     wanLink.isOut = true
     await cluster.pass(60_000)
-    await branch!.stop()
+    await branch.stop()
     await cluster.servers[0]!.node.set(db, 'site/mode', 'holiday')
-    return { cluster, wanLink, branch: branch! }
+    return { cluster, wanLink, branch: branch }
   }
 
   test('waits for a network that comes up 4 s later', async () => {
@@ -177,14 +177,14 @@ describe('invariant 19: a server that restarts with its disk', () => {
     const cluster = await startOffice()
     const [server] = await cluster.add(1, { channels })
     await cluster.pass(5000)
-    await server!.stop()
+    await server.stop()
     await cluster.servers[0]!.node.set(db, 'site/mode', 'holiday')
 
-    cluster.hub.partition([server!.name])
+    cluster.hub.partition([server.name])
     cluster.clock.after(4000, () => cluster.hub.heal())
-    await server!.start()
-    await cluster.waitFor(() => server!.node.readiness.isReadable)
-    expect(server!.node.get(db, 'site/mode')).toBe('holiday')
+    await server.start()
+    await cluster.waitFor(() => server.node.readiness.isReadable)
+    expect(server.node.get(db, 'site/mode')).toBe('holiday')
   })
 
   test('waits for a handshake on a WAN link that is delayed by 2 s', async () => {
@@ -209,7 +209,7 @@ describe("a new branch that ignores the head office's feed because it is too lar
     const cluster = new FaithfulCluster({ seed: 1 })
     const [office] = await cluster.add(1, { channels })
     for (let number = 0; number < 1000; number += 1) {
-      await office!.node.set(db, `cidname/${number}`, `Customer ${number}`)
+      await office.node.set(db, `cidname/${number}`, `Customer ${number}`)
     }
     await cluster.pass(5000)
 
@@ -309,9 +309,9 @@ describe('settled()', () => {
     const cluster = new FaithfulCluster({ seed: 1 })
     await cluster.add(1, { channels: [channelAccepting('red')] })
     const [upgraded] = await cluster.add(1, { channels: [channelAccepting('red', 'blue')] })
-    await upgraded!.node.set('colours', 'door', 'blue')
+    await upgraded.node.set('colours', 'door', 'blue')
 
-    const { members } = await cluster.letRun(upgraded!.node.settled())
+    const { members } = await cluster.letRun(upgraded.node.settled())
     expect(members).toMatchObject([{ verdict: 'differs' }])
   })
 })

@@ -35,7 +35,7 @@ async function startFirstServer(
 ): Promise<{ cluster: VirtualCluster; a: VirtualServer }> {
   const cluster = new FaithfulCluster({ seed: 1 })
   const [a] = await cluster.add(1, options)
-  return { cluster, a: a! }
+  return { cluster, a: a }
 }
 
 describe('a server without a data directory', () => {
@@ -48,10 +48,10 @@ describe('a server without a data directory', () => {
         entityId: undefined,
         storage: undefined,
       })
-      for (let key = 0; key < 30; key += 1) await b!.node.set(numbers, `${key}`, start)
+      for (let key = 0; key < 30; key += 1) await b.node.set(numbers, `${key}`, start)
       await waitUntil(cluster, () => a.node.get(numbers, '29') === start, 5000)
-      if (start % 2 === 0) await b!.stop()
-      else b!.kill()
+      if (start % 2 === 0) await b.stop()
+      else b.kill()
     }
   })
 
@@ -64,9 +64,9 @@ describe('a server without a data directory', () => {
     })
     const [d] = await cluster.add(1, { channels: [numbers] })
     await waitUntilAllAlive(cluster)
-    b!.kill()
-    await c!.stop()
-    await d!.stop()
+    b.kill()
+    await c.stop()
+    await d.stop()
     await cluster.pass(5000)
     expect(a.node.members()).toHaveLength(4)
     await cluster.pass(70_000)
@@ -85,11 +85,11 @@ describe('a node', () => {
   test('reports a server that exceeds the entry limit from its start', async () => {
     const { cluster, a } = await startFirstServer({ channels: [numbers], entriesMax: 10 })
     const [b] = await cluster.add(1, { channels: [numbers] })
-    await b!.stop()
+    await b.stop()
     await cluster.letRun(
-      b!.start({
+      b.start({
         prepare: async () =>
-          void (await Promise.all(numberedKeys(20).map((key) => b!.node.set(numbers, key, 1)))),
+          void (await Promise.all(numberedKeys(20).map((key) => b.node.set(numbers, key, 1)))),
       }),
     )
     await cluster.pass(3000)
@@ -174,7 +174,7 @@ describe('a node', () => {
     for (const key of numberedKeys(20_000)) void a.node.set(numbers, key, 1)
     await cluster.pass(5000)
     const [c] = await cluster.add(1, { channels: [numbers] })
-    expect(c!.node.list(numbers)).toHaveLength(0)
+    expect(c.node.list(numbers)).toHaveLength(0)
     const startedAt = cluster.clock.now()
     // Keep another server writing, so that `settled()` cannot rely on the cluster going quiet.
     const change = (): void => {
@@ -182,8 +182,8 @@ describe('a node', () => {
       cluster.clock.after(1, change)
     }
     change()
-    expect((await cluster.letRun(c!.node.settled())).members).toHaveLength(2)
-    expect(c!.node.list(numbers)).toHaveLength(20_001)
+    expect((await cluster.letRun(c.node.settled())).members).toHaveLength(2)
+    expect(c.node.list(numbers)).toHaveLength(20_001)
     expect(cluster.clock.now() - startedAt).toBeLessThan(3000)
   })
 
@@ -251,29 +251,25 @@ describe('a channel defined by the application', () => {
       }
       const [b] = await cluster.add(1, { channels: [strict] })
       const alarms: AlarmEvent[] = []
-      b!.node.addEventListener('alarm', ({ detail }) => void alarms.push(detail))
-      await waitUntil(
-        cluster,
-        () => b!.node.list(strict).length === 99 && alarms.length > 0,
-        10_000,
-      )
-      expect(b!.node.get(strict, '4')).toBeUndefined()
-      expect(b!.node.snapshot(strict).has('4')).toBe(false)
+      b.node.addEventListener('alarm', ({ detail }) => void alarms.push(detail))
+      await waitUntil(cluster, () => b.node.list(strict).length === 99 && alarms.length > 0, 10_000)
+      expect(b.node.get(strict, '4')).toBeUndefined()
+      expect(b.node.snapshot(strict).has('4')).toBe(false)
       expect(alarms[0]!.entity).toBe(a.node.entity)
       for (const word of ['users', '"4"', 'server1', 'null']) {
         expect(alarms[0]!.sentence).toContain(word)
       }
-      expect((await cluster.letRun(b!.node.check())).agreed).toBe(false)
-      expect(b!.node.explain(strict, '4').value).toBeUndefined()
+      expect((await cluster.letRun(b.node.check())).agreed).toBe(false)
+      expect(b.node.explain(strict, '4').value).toBeUndefined()
 
       // A valid value from another server still takes effect for the key, and the alarm clears once
       // the bad value is replaced.
-      await b!.node.set(strict, '4', { name: 'bob' })
-      expect(b!.node.get(strict, '4')).toBe(3)
+      await b.node.set(strict, '4', { name: 'bob' })
+      expect(b.node.get(strict, '4')).toBe(3)
       await a.node.set(users, '4', { name: 'ann' })
       await waitUntil(
         cluster,
-        () => b!.node.get(strict, '4') === 6 && alarms.at(-1)!.phase === 'over',
+        () => b.node.get(strict, '4') === 6 && alarms.at(-1)!.phase === 'over',
         5000,
       )
     },
@@ -284,7 +280,7 @@ describe('a channel defined by the application', () => {
     const [b] = await cluster.add(1, { channels: [users, numbers] })
     await waitUntilAllAlive(cluster)
     const observedValues: unknown[] = []
-    b!.node.addEventListener('change', ({ detail }) => void observedValues.push(detail.after))
+    b.node.addEventListener('change', ({ detail }) => void observedValues.push(detail.after))
     a.node.addEventListener('change', ({ detail }) =>
       Object.assign(detail.after as object, { name: 'changed' }),
     )
@@ -407,12 +403,12 @@ describe('a channel defined by the application', () => {
     const rooms = defineChannel({ name: 'rooms', value: schema, reducer: unionReducer })
     const cluster = new FaithfulCluster({ seed: 1 })
     const [a, b] = await cluster.add(2, { channels: [rooms] })
-    await a!.node.set(rooms, 'lobby', ['ann', 'bob'])
-    await b!.node.set(rooms, 'lobby', ['bob', 'eve'])
-    const people = (): string[] | undefined => a!.node.get(rooms, 'lobby')
+    await a.node.set(rooms, 'lobby', ['ann', 'bob'])
+    await b.node.set(rooms, 'lobby', ['bob', 'eve'])
+    const people = (): string[] | undefined => a.node.get(rooms, 'lobby')
     await waitUntil(cluster, () => people()?.join() === 'ann,bob,eve', 5000)
     // @ts-expect-error The schema requires an array of strings.
-    const refused = a!.node.set(rooms, 'lobby', [1])
+    const refused = a.node.set(rooms, 'lobby', [1])
     await expect(refused).rejects.toMatchObject({
       code: 'invalid-argument',
       message: expect.stringContaining('0: name: no text'),

@@ -26,8 +26,8 @@ describe('the metadata of a server', () => {
 
     const [late] = await cluster.add(1)
     await cluster.pass(5000)
-    expect(late!.node.get('device_state', 'PJSIP/alice')).toBe('INUSE')
-    expect(late!.node.members()[1]).toMatchObject({ facts: { port: '8080' } })
+    expect(late.node.get('device_state', 'PJSIP/alice')).toBe('INUSE')
+    expect(late.node.members()[1]).toMatchObject({ facts: { port: '8080' } })
   })
 
   test('stays unchanged while the metadata callback throws', async () => {
@@ -134,7 +134,7 @@ describe('a node', () => {
     const alarms = recordEvents(servers[0], 'alarm')
     const [large] = await cluster.add(1)
     for (let number = 0; number < 260; number += 1) {
-      void large!.node.set('device_state', `PJSIP/${number}`, 'INUSE')
+      void large.node.set('device_state', `PJSIP/${number}`, 'INUSE')
       if (number >= 200) await cluster.pass(1000)
     }
 
@@ -161,7 +161,7 @@ describe('a node', () => {
     await cluster.letRun(node.start())
     const [other] = await cluster.add(1)
     await cluster.pass(3000)
-    expect(other!.node.members()[1]).toMatchObject({ standby: true })
+    expect(other.node.members()[1]).toMatchObject({ standby: true })
   })
 
   test('dials the peers that usePeers gave it before the start', async () => {

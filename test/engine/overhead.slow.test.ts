@@ -13,7 +13,7 @@ async function startIdlePair() {
   const [a, b] = await cluster.add(2)
   await waitUntilAllAlive(cluster)
   await cluster.pass(5300)
-  return { cluster, writer: a!.node, reader: b!.node, published: vi.spyOn(a!.network, 'publish') }
+  return { cluster, writer: a.node, reader: b.node, published: vi.spyOn(a.network, 'publish') }
 }
 
 describe('publishing', () => {

@@ -60,9 +60,9 @@ describe('a rolling update without persistent disks', () => {
         // The loss in the last step may have closed a connection.
         await waitUntil(cluster, () => areAllConnected(servers), 30_000, 5)
         const [old, [replacement]] = [servers.shift()!, await cluster.add(1, options)]
-        servers.push(replacement!)
-        await waitUntil(cluster, () => replacement!.node.hasJoined(), 30_000, 5)
-        expect(replacement!.node.get('device_state', 'Custom:night'), `step ${step}`).toBe('INUSE')
+        servers.push(replacement)
+        await waitUntil(cluster, () => replacement.node.hasJoined(), 30_000, 5)
+        expect(replacement.node.get('device_state', 'Custom:night'), `step ${step}`).toBe('INUSE')
         const unreached = collectUnreached(old, servers)
         cluster.hub.loss = 0.3
         await old.node.set('mwi', '100@default', { newMessages: step, oldMessages: 0 })

@@ -42,7 +42,7 @@ describe('the concepts in the manual', () => {
       const channel = defineChannel({ name: 'values', value: isFiniteNumber, persistent, lasting })
       const cluster = new VirtualCluster({ seed: 1 })
       const servers = await cluster.add(2, { channels: [channel] })
-      const [writer, reader] = [servers[0]!, servers[1]!]
+      const [writer, reader] = [servers[0], servers[1]]
       const write = async (): Promise<void> => {
         await waitUntilAllAlive(cluster)
         await writer.node.set(channel, 'key', 1, { kept })

@@ -19,7 +19,7 @@ export async function expectDropWithLittleTraffic(
   const cluster = new FaithfulCluster({ seed: 1 })
   const [first, ...others] = await cluster.add(count)
   await waitUntilAllAlive(cluster, 60_000)
-  void first!.node.set('device_state', 'PJSIP/alice', 'INUSE')
+  void first.node.set('device_state', 'PJSIP/alice', 'INUSE')
   await cluster.pass(20_000)
   const meanBytesIn = (): number =>
     others.reduce((sum, { node }) => sum + node.stats()['bytes_in']! / others.length, 0)
@@ -29,7 +29,7 @@ export async function expectDropWithLittleTraffic(
   const allShow = (state: string | undefined): boolean =>
     others.every(({ node }) => node.get('device_state', 'PJSIP/alice') === state)
   expect(allShow('INUSE')).toBe(true)
-  first!.kill({ power: true })
+  first.kill({ power: true })
   await waitUntil(cluster, () => allShow(undefined), 3000, 10)
   return cluster
 }

@@ -11,8 +11,8 @@ async function startWriter() {
   const cluster = new VirtualCluster({ seed: 1 })
   const [writer, reader] = await cluster.add(2, { channels: ['shared_db'] })
   await cluster.settle()
-  await writer!.node.set('shared_db', 'site/mode', 'night')
-  return { cluster, writer: writer!, reader: reader! }
+  await writer.node.set('shared_db', 'site/mode', 'night')
+  return { cluster, writer: writer, reader: reader }
 }
 
 describe('a call without letRun', () => {
@@ -118,7 +118,7 @@ describe('an option that is undefined', () => {
       const cluster = new VirtualCluster({ seed: 1 })
       const [server] = await cluster.add(2, { mdns: false, listen: ['127.0.0.1:0'], ...options })
       await cluster.pass(1000)
-      return server!.node.members()
+      return server.node.members()
     }
     const options = { name: undefined, clock: undefined, network: undefined, identity: undefined }
     expect(await membersWith(options)).toEqual(await membersWith({}))

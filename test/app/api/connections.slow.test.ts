@@ -25,7 +25,7 @@ describe('the map of connections', () => {
     for (const index of servers.keys()) {
       expect(connectedPairsOn(index)).toEqual(['1-2', '1-3', '1-4', '2-3', '2-4'])
     }
-    servers[1]!.kill({ power: true })
+    servers[1].kill({ power: true })
     await cluster.pass(30_000)
     for (const index of [0, 2, 3]) expect(connectedPairsOn(index)).toEqual(['1-3', '1-4'])
   })

@@ -36,7 +36,7 @@ describe('check', () => {
     await cluster.pass(15_000)
 
     const dataDirectory = mkdtempSync(join(directory, 'branch-'))
-    const server = new ApiServer(branch!.node, {
+    const server = new ApiServer(branch.node, {
       dataDirectory,
       version: '0.0.1',
       entriesMax: 250_000,
@@ -70,7 +70,7 @@ describe('check', () => {
       ),
     })
 
-    otherBranch!.kill({ power: true })
+    otherBranch.kill({ power: true })
     await cluster.pass(15_000)
     expect(await check(2)).toMatchObject({
       code: 1,

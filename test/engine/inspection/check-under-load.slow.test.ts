@@ -99,9 +99,9 @@ describe('invariant 15: each check of a busy cluster finds', () => {
     cluster.hub.isForwarding = false
     cluster.hub.cut('server4', branch.name)
     const [job] = await cluster.add(1, { channels })
-    await job!.node.set('shared_db', 'desk/104', '5001')
+    await job.node.set('shared_db', 'desk/104', '5001')
     await cluster.pass(1000)
-    await job!.stop()
+    await job.stop()
 
     expect(await runChecks(office, 50)).toEqual(
       Array(50).fill(expect.stringMatching(/desk\/104|lasting values/)),

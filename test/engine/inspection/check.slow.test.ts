@@ -74,10 +74,10 @@ describe('check() reports', () => {
 
   test('a server that was discovered and cannot be reached', async () => {
     const [alone] = await new FaithfulCluster({ seed: 1 }).add(1)
-    await alone!.cluster.pass(3000)
-    alone!.network.handlers!.onDiscover('peer-2', ['/dns/server2/tcp/4001'])
+    await alone.cluster.pass(3000)
+    alone.network.handlers!.onDiscover('peer-2', ['/dns/server2/tcp/4001'])
 
-    expect(await runFailingCheck(alone!)).toEqual([
+    expect(await runFailingCheck(alone)).toEqual([
       'it was discovered, and its states have not arrived yet',
     ])
   })

@@ -35,7 +35,7 @@ function createAlarmRecorder() {
 
 async function startWithDeadServer() {
   const cluster = new FaithfulCluster({ seed: 1 })
-  const [a, b, dead] = (await cluster.add(3)) as ThreeServers
+  const [a, b, dead] = await cluster.add(3)
   const { calls, watch } = createAlarmRecorder()
   watch(a.node)
   await cluster.pass(3000)

@@ -19,9 +19,9 @@ test.for([
   const cluster = new FaithfulCluster({ seed: 1 })
   const [first, second] = await cluster.add(2, { wording })
   await cluster.settle()
-  second!.kill()
+  second.kill()
 
-  const findAlarm = () => first!.node.conditions().find(({ kind }) => kind === 'server-dead')
+  const findAlarm = () => first.node.conditions().find(({ kind }) => kind === 'server-dead')
   await cluster.waitFor(() => findAlarm() !== undefined)
   expect(findAlarm()!.remedy).toContain(advice)
 })

@@ -121,11 +121,11 @@ describe('a long partition', () => {
 
     line.isOut = true
     if (restarts) {
-      branch!.kill({ power: true })
-      await branch!.start()
+      branch.kill({ power: true })
+      await branch.start()
     }
     await cluster.pass(5 * minuteMs)
-    expect(branch!.node.stats()['members_alive']).toBe(1)
+    expect(branch.node.stats()['members_alive']).toBe(1)
 
     line.isOut = false
     await waitUntilAllAlive(cluster, 1.5 * minuteMs)
@@ -170,7 +170,7 @@ describe('the cost of missing servers', () => {
     const [server] = await cluster.add(1, { peers: ['server1'] })
     await cluster.pass(5 * minuteMs)
 
-    const rate = await failureRateOf(server!)
+    const rate = await failureRateOf(server)
     expect(rate).toBeGreaterThan(0)
     expect(rate).toBeLessThan(0.05)
   })
@@ -182,9 +182,9 @@ describe('the cost of missing servers', () => {
     const [branch] = await cluster.add(2, { peers: ['server1'] })
     await cluster.pass(6 * minuteMs)
 
-    expect(branch!.node.stats()['members_alive']).toBe(3)
+    expect(branch.node.stats()['members_alive']).toBe(3)
     // The other branch has a private and an observed address, and each is tried every 30 s.
-    expect(await failureRateOf(branch!)).toBeLessThan(0.07)
+    expect(await failureRateOf(branch)).toBeLessThan(0.07)
   })
 })
 

@@ -140,10 +140,10 @@ describe('joining across sites', () => {
     const [first] = await addServers(cluster, 1)
     cluster.hub.line(['server2'], { roundTripMs: 2 }).delayMs = 10
     const [second] = await cluster.add(1, { peers: ['server1'] })
-    await waitUntil(cluster, () => second!.node.hasJoined(), 5000)
+    await waitUntil(cluster, () => second.node.hasJoined(), 5000)
     expect(first.node.members()[1]).toMatchObject({ distance: 'far' })
 
-    expect(await measureLonelyRestartMs(first, second!)).toBeLessThan(6000)
+    expect(await measureLonelyRestartMs(first, second)).toBeLessThan(6000)
   })
 
   test.for(['branch', 'office'])(
@@ -169,7 +169,7 @@ describe('check', () => {
     const [first] = await cluster.add(1)
     await cluster.add(1, { heartbeatMs: 5000 })
     await cluster.pass(3000)
-    expect(await cluster.letRun(first!.node.check())).toMatchObject({
+    expect(await cluster.letRun(first.node.check())).toMatchObject({
       agreed: false,
       alarms: [expect.stringMatching(/^heartbeatMs is 5000 on server2.* and 1000 on this server/)],
     })

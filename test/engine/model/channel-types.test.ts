@@ -58,7 +58,7 @@ describe('the value of an explanation', () => {
     const [server] = await new FaithfulCluster({ seed: 1 }).add(1, {
       channels: [channel, 'device_state'],
     })
-    return server!.node
+    return server.node
   }
 
   test("has the type of the channel's result", async () => {

@@ -155,7 +155,7 @@ describe('a lasting value with a time to live or an abort signal', () => {
     a.clockOffsetMs = 2 * dayMs
     await a.start()
     const [late] = await cluster.add(1, { channels: [db] })
-    late!.clockOffsetMs = 600_000
+    late.clockOffsetMs = 600_000
     await cluster.pass(19_500)
     for (const { node, clockOffsetMs } of cluster.servers) {
       const expiresAt = expect.closeTo(expiryWallMs + clockOffsetMs, -2.5)
@@ -206,12 +206,12 @@ describe('the values of a departed server', () => {
       await cluster.add(1, { channels: ['device_state'] })
       const options = { channels: [db, notes], peers: ['server1'] }
       const [first] = await cluster.add(1, options)
-      await first!.node.set(channel, 'CF/104', '0170')
+      await first.node.set(channel, 'CF/104', '0170')
       await cluster.pass(5000)
-      await first!.stop()
+      await first.stop()
       const [second] = await cluster.add(1, options)
-      await cluster.letRun(second!.node.settled())
-      expect(valuesOn([second!], channel)).toEqual(['0170'])
+      await cluster.letRun(second.node.settled())
+      expect(valuesOn([second], channel)).toEqual(['0170'])
     },
   )
 

@@ -31,15 +31,15 @@ describe('a lasting value', () => {
     await cluster.pass(10_000)
     const [d] = await cluster.add(1, { latestDevices: ['Custom:night*'] })
     await cluster.pass(3000)
-    for (const server of [b, c, d!]) {
+    for (const server of [b, c, d]) {
       expect([nightStateOn(server), newMessagesOn(server)]).toEqual(['INUSE', 2])
     }
     expect(changes).toEqual([])
     // Even a server that never met the dead author must list the entry under that author.
-    expect([...d!.node.entries('mwi')]).toEqual([
+    expect([...d.node.entries('mwi')]).toEqual([
       expect.objectContaining({ entity: entityIdOf(1), value: mailboxCounts(2), status: 'dead' }),
     ])
-    expect(d!.node.explain('mwi', mailbox).entries).toEqual([...d!.node.entries('mwi')])
+    expect(d.node.explain('mwi', mailbox).entries).toEqual([...d.node.entries('mwi')])
     void c.node.set('device_state', nightDevice, 'NOT_INUSE')
     void c.node.set('mwi', mailbox, mailboxCounts(0))
     await cluster.pass(3000)

@@ -49,9 +49,9 @@ describe('drain()', () => {
     await cluster.pass(5000)
     cluster.hub.partition(['server1'])
 
-    await office!.node.set('shared_db', 'a/1', 'x')
-    const drained = office!.node.drain().then(() => 'drained')
-    await office!.stop({ handOverMs: 0 })
+    await office.node.set('shared_db', 'a/1', 'x')
+    const drained = office.node.drain().then(() => 'drained')
+    await office.stop({ handOverMs: 0 })
     expect(await Promise.race([drained, cluster.pass(1)])).toBe('drained')
   })
 
@@ -60,7 +60,7 @@ describe('drain()', () => {
     cluster.hub.line(['server2'], { roundTripMs: 1, kbitPerSecond: 2000 })
     const [office, branch] = await cluster.add(2, { channels, peers: ['server1'] })
 
-    expect(await measureMaxStateDelayMs(office!, branch!)).toBeLessThan(1000)
+    expect(await measureMaxStateDelayMs(office, branch)).toBeLessThan(1000)
   })
 
   test('lets device states reach a branch behind a relay within a second at 512 kbit/s', async () => {
@@ -69,7 +69,7 @@ describe('drain()', () => {
     cluster.hub.firewall('server3', 'server2')
     const [, importer, branch] = await cluster.add(3, { channels, peers: ['server1'] })
 
-    expect(await measureMaxStateDelayMs(importer!, branch!)).toBeLessThan(1000)
+    expect(await measureMaxStateDelayMs(importer, branch)).toBeLessThan(1000)
   })
 
   test.for([0, 1, 3])(
@@ -80,13 +80,13 @@ describe('drain()', () => {
       await cluster.pass(5000)
 
       for (let number = 1; number <= 1500; number += 1) {
-        void importer!.node.set('shared_db', `desk/${number}`, 'x')
+        void importer.node.set('shared_db', `desk/${number}`, 'x')
         if (number % 500 > 0) continue
 
-        await importer!.node.drain()
+        await importer.node.drain()
         if (pauseMs > 0) await cluster.pass(pauseMs)
       }
-      await cluster.waitFor(() => other!.node.list('shared_db').length === 1500)
+      await cluster.waitFor(() => other.node.list('shared_db').length === 1500)
     },
   )
 
@@ -98,10 +98,10 @@ describe('drain()', () => {
 
     for (let step = 0; step < 3; step += 1) {
       for (let number = 0; number < 500; number += 1) {
-        void importer!.node.set('shared_db', `desk/${step}-${number}`, 'x')
+        void importer.node.set('shared_db', `desk/${step}-${number}`, 'x')
       }
       let isDrained = false
-      void importer!.node.drain().then(() => (isDrained = true))
+      void importer.node.drain().then(() => (isDrained = true))
       await cluster.pass(0)
       expect(isDrained).toBe(true)
       await cluster.pass(10)

@@ -8,7 +8,7 @@ describe('a lasting channel that is no longer persistent', () => {
     const channels = [saved]
     const cluster = new FaithfulCluster({ seed: 1 })
     const servers = await cluster.add(2, { channels })
-    const [writer, other] = [servers[0]!, servers[1]!]
+    const [writer, other] = [servers[0], servers[1]]
     await writer.node.set(saved, 'calls', 1)
     await cluster.waitFor(() => other.node.get(saved, 'calls') === 1)
 

@@ -10,12 +10,12 @@ describe('a key that is lasting on only some nodes', () => {
     const [writer] = await cluster.add(1, { channels: [plain] })
 
     for (let value = 0; value < 20; value += 1) {
-      await writer!.node.set(plain, 'calls', value)
-      await cluster.waitFor(() => reader!.node.get(plain, 'calls') === value)
+      await writer.node.set(plain, 'calls', value)
+      await cluster.waitFor(() => reader.node.get(plain, 'calls') === value)
     }
 
-    await cluster.waitFor(() => reader!.node.idleComponents !== undefined)
-    const { merkleTree } = reader!.node.idleComponents!.lasting.registers.get('limits')!
+    await cluster.waitFor(() => reader.node.idleComponents !== undefined)
+    const { merkleTree } = reader.node.idleComponents!.lasting.registers.get('limits')!
     expect([...merkleTree.ranges()]).toEqual([])
   })
 })

@@ -24,7 +24,7 @@ describe('a value that has expired while its server was down', () => {
     expect(await b.node.unset(db, 'visitor/1')).toBe(false)
 
     const [slow] = await cluster.add(1, { channels })
-    slow!.clockOffsetMs = -86_400_000
+    slow.clockOffsetMs = -86_400_000
     await cluster.pass(10_000)
     expect(cluster.servers.flatMap(({ node }) => node.list(db))).toEqual([])
   })
@@ -152,15 +152,15 @@ describe('own()', () => {
   test('returns a value again that a wrong clock has hidden for a while', async () => {
     const cluster = new FaithfulCluster({ seed: 1 })
     const [server] = await cluster.add(1, { channels: ['shared_db'] })
-    await server!.node.set('shared_db', 'desk/100', 'Ann', { ttlMs: 3_600_000 })
+    await server.node.set('shared_db', 'desk/100', 'Ann', { ttlMs: 3_600_000 })
 
     for (const [offsetMs, ownValue] of [
       [86_400_000, undefined],
       [0, 'Ann'],
     ] as const) {
-      server!.clockOffsetMs = offsetMs
+      server.clockOffsetMs = offsetMs
       await cluster.pass(15_000)
-      expect(server!.node.own('shared_db', 'desk/100')).toBe(ownValue)
+      expect(server.node.own('shared_db', 'desk/100')).toBe(ownValue)
     }
   })
 })

@@ -34,14 +34,14 @@ async function measureImportTraffic(kbitPerSecond: number) {
   await cluster.pass(3 * syncIntervalMs - 1000)
 
   for (let first = 0; first < valueCount; first += 500) {
-    writeValues(office!, first, 500)
+    writeValues(office, first, 500)
     await cluster.pass(5)
-    await cluster.letRun(office!.node.drain())
+    await cluster.letRun(office.node.drain())
   }
   await cluster.pass(2 * syncIntervalMs)
 
-  expect(branch!.node.snapshot(db).size).toBe(valueCount)
-  return { office: bytesReceivedBy(office!), branch: bytesReceivedBy(branch!) }
+  expect(branch.node.snapshot(db).size).toBe(valueCount)
+  return { office: bytesReceivedBy(office), branch: bytesReceivedBy(branch) }
 }
 
 /** Applies `change` to the header of every sync response that the server receives. */
@@ -64,22 +64,22 @@ async function startWithHiddenDifference() {
   const cluster = new FaithfulCluster({ seed: 1 })
   cluster.hub.line(['server3'], { roundTripMs: 80 })
   const [office, author] = await cluster.add(2, options)
-  await author!.node.set(db, 'orphan/1', 'x')
-  await cluster.waitFor(() => hasOrphan(office!))
-  await author!.stop()
+  await author.node.set(db, 'orphan/1', 'x')
+  await cluster.waitFor(() => hasOrphan(office))
+  await author.stop()
 
   let isHidden = true
   const [branch] = await cluster.add(1, options)
-  for (const server of [office!, branch!]) {
+  for (const server of [office, branch]) {
     changeHeaders(server, (header) => (isHidden ? { ...header, groups: [] } : header))
   }
   await cluster.pass(3 * syncIntervalMs)
 
   function reveal(): void {
-    expect(hasOrphan(branch!)).toBe(false)
+    expect(hasOrphan(branch)).toBe(false)
     isHidden = false
   }
-  return { cluster, office: office!, branch: branch!, reveal }
+  return { cluster, office: office, branch: branch, reveal }
 }
 
 /** Writes `count` values every 20 ms without end, cycling through 1,000 keys. */

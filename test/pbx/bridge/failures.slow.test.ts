@@ -23,14 +23,14 @@ async function startSite(settings: Partial<AsteriskSettings> = {}) {
     latestDevices: [dayNightDevice],
     clusterKey: new Uint8Array(32),
   })
-  await server!.stop()
+  await server.stop()
 
-  const site = new VirtualSite(server!, settings)
+  const site = new VirtualSite(server, settings)
   await site.asterisk.start()
   await site.startNode()
   site.asterisk.set('PJSIP/100', 'INUSE')
   await cluster.pass(5000)
-  return { cluster, site, other: other!.node }
+  return { cluster, site, other: other.node }
 }
 
 describe('the responses to first PUBLISH requests', () => {
@@ -163,8 +163,8 @@ describe('stopping the bridge', () => {
   test('lets the other server of a pair take over without a flicker', async () => {
     const { cluster, site, other } = await startSite()
     const [server] = await cluster.add(1, site.server.options)
-    await server!.stop()
-    const partner = new VirtualSite(server!)
+    await server.stop()
+    const partner = new VirtualSite(server)
     await partner.asterisk.start()
     await partner.startNode()
     partner.asterisk.set('PJSIP/100', 'RINGING')
@@ -174,7 +174,7 @@ describe('stopping the bridge', () => {
     other.addEventListener('change', ({ detail }) => observedStates.push(detail.after))
     await cluster.letRun(partner.bridge!.stop())
     await cluster.pass(100)
-    await server!.stop()
+    await server.stop()
     await cluster.pass(100)
 
     expect(observedStates).toEqual(['INUSE'])

@@ -21,7 +21,7 @@ async function createStoppedSites(
     channels: ['device_state', 'mwi', 'shared_db'],
   })
   for (const server of servers) await server.stop()
-  return [cluster, new VirtualSite(servers[0]!, settings), new VirtualSite(servers[1]!, settings)]
+  return [cluster, new VirtualSite(servers[0], settings), new VirtualSite(servers[1], settings)]
 }
 
 async function startSites(

@@ -153,13 +153,13 @@ export async function measureLastingValues(meter: Meter, ownedNodes: Nodes): Pro
 export async function measureMembers(meter: Meter, library: BuiltLibrary): Promise<void> {
   const cluster = new library.VirtualCluster({ seed: 1 })
   const [observer] = await cluster.add(1)
-  const { node } = observer!
+  const { node } = observer
 
   // The servers crash one after the other, so that each has a condition, and few run at a time.
   for (let count = 1; count < meter.size; count += 1) {
     const [server] = await cluster.add(1)
     await cluster.waitFor(() => node.members().length > count, 60_000)
-    server!.kill()
+    server.kill()
   }
   await cluster.pass(120_000)
 
@@ -173,5 +173,5 @@ export async function measureMembers(meter: Meter, library: BuiltLibrary): Promi
   await meter.once('`introduce` with 200 facts', () =>
     node.introduce(() => Object.fromEntries(range(meter.size).map((index) => [index, 'a fact']))),
   )
-  await observer!.stop()
+  await observer.stop()
 }
