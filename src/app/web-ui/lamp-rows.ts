@@ -134,8 +134,9 @@ function toSearchable(
     const ownerNotes = isPhone(device) ? notesByNumber.get(live.phoneBook.ownerOf(device)) : []
     labels.push(...(ownerNotes ?? []).flatMap(labelsOf))
     const feature = isLit(state) ? featureOfLamp(device) : undefined
-    if (feature !== undefined)
+    if (feature !== undefined) {
       labels.push(...labelsOf({ kind: feature.name, ...featureLabels[feature.name] }))
+    }
     return { names: [device, name], labels, server, state, isOnCall: hasCall(device, live.states) }
   }
 

@@ -44,8 +44,9 @@ export function statusesOf(people: readonly Person[], states: StateStore): Perso
     const hasDnd = notes.some(({ kind }) => kind === 'dnd')
     const isOnlyRinging = hasDnd && !isOnCall && combined.value === 'RINGINUSE'
     const lampState = isOnlyRinging ? { ...combined, value: 'RINGING' } : combined
-    if (isOnCall && (hasDnd || combined.value === 'BUSY'))
+    if (isOnCall && (hasDnd || combined.value === 'BUSY')) {
       notes.unshift({ kind: 'call', text: 'On a call' })
+    }
 
     const count = newMessages.get(person.number) ?? 0
     if (count > 0) {

@@ -175,7 +175,10 @@ describe('a reverse proxy', () => {
     ['Apache', () => startApache(apacheWithPasswords)],
     ['nginx', () => startNginx(nginxWithPasswords)],
   ] as const)('%s can ask for passwords of its own', async ([, start]) => {
-    writeFileSync(passwordFile, `ann:${execFileSync('openssl', ['passwd', '-apr1', 'hers'])}`)
+    writeFileSync(
+      passwordFile,
+      `ann:${execFileSync('openssl', ['passwd', '-apr1', 'hers']).toString()}`,
+    )
     const url = await start()
     await using page = await browser.newPage({ ignoreHTTPSErrors: true })
     expect((await page.request.get(url)).status()).toBe(401)
