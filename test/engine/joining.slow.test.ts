@@ -11,7 +11,6 @@ import { interruptSync } from '../support/sync-faults.ts'
 
 const db = 'shared_db'
 const channels = [db]
-type TwoServers = [VirtualServer, VirtualServer]
 
 /**
  * Starts a cluster in which server1's feed still holds the outdated value `night`. server2 has

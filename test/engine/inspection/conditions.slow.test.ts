@@ -3,7 +3,7 @@
  * restarts.
  */
 import type { MemberEvent, Node } from 'lampfield'
-import { entityIdOf, type VirtualServer } from 'lampfield/testing'
+import { entityIdOf } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
 import { findRemoteAsteriskProblems } from '../../../src/pbx/bridge/problems.ts'
 import { sleep } from '../../../src/engine/clock.ts'
@@ -13,8 +13,6 @@ import { VirtualNetwork } from '../../../src/testing/virtual-network.ts'
 import { VirtualSite } from '../../support/bridge/virtual-site.ts'
 import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
 import { pbxConditionKinds } from '../../../src/pbx/states/conditions.ts'
-
-type ThreeServers = [VirtualServer, VirtualServer, VirtualServer]
 
 const conditionsOn = ({ node }: { readonly node: Node }): string[] =>
   node.conditions().map(({ severity, kind, server }) => `${severity} ${kind} ${server}`)
