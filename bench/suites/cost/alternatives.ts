@@ -60,7 +60,7 @@ export const alternatives: Experiment = {
 
 /** The published table omits the figures that the table of `failures` already has. */
 function isPublishedElsewhere({ sizes }: Bench, product: string): boolean {
-  return sizes.isPublished === true && failures.publishedProducts!.includes(product)
+  return sizes.isPublished === true && failures.products!.includes(product)
 }
 
 async function measureChanges(bench: Bench, row: Row, product: string): Promise<void> {

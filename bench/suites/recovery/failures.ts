@@ -29,8 +29,7 @@ export const failures: Experiment = {
     `Time to converge, with ${nodeCountsOf(sizes).join(' or ')} participants of each product, each on its own host`,
   network: 'namespaces',
   flags: ['nodes', 'faults'],
-  products: ['Lampfield daemon', 'Lampfield', 'Lampfield with history and metrics', 'corosync'],
-  publishedProducts: ['Lampfield daemon', 'corosync'],
+  products: ['Lampfield daemon', 'corosync'],
   printsRatios: true,
 
   async run(bench) {
