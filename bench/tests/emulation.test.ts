@@ -47,6 +47,21 @@ describe('an emulated host', () => {
     expect(events).toEqual(['b continues at 3', 'a continues at 30'])
   })
 
+  test('sees its clock advance within a task', async () => {
+    const { scheduler, a, work } = createHosts(3)
+    const readings: number[] = []
+
+    a.enqueue(() => {
+      for (const ms of [0, 2, 5]) {
+        work(ms)
+        readings.push(scheduler.readElapsedMs())
+      }
+    })
+    await scheduler.run()
+
+    expect(readings).toEqual([0, 6, 21])
+  })
+
   test('sends its data once the task has ended', async () => {
     const hosts = createHosts()
     const socket = connect(hosts)

@@ -22,8 +22,9 @@ export function replaceNodeApis(scheduler: Scheduler): void {
 
 function replaceClocks(scheduler: Scheduler): void {
   const epochMs = Date.now()
-  Date.now = () => Math.floor(epochMs + scheduler.now)
-  performance.now = () => scheduler.now
+  // The clock advances within a task, or a ping would include the work that came before it.
+  performance.now = () => scheduler.now + scheduler.readElapsedMs()
+  Date.now = () => Math.floor(epochMs + performance.now())
 }
 
 class Timer {
@@ -45,7 +46,10 @@ class Timer {
       if (serial === this.#serial) this.callback()
     }
 
-    this.processor.scheduler.after(this.delayMs, () => {
+    const { scheduler } = this.processor
+    // An immediate waits only for the tasks that are already queued.
+    const elapsedMs = this.delayMs === 0 ? 0 : scheduler.readElapsedMs()
+    scheduler.after(elapsedMs + this.delayMs, () => {
       if (serial === this.#serial) this.processor.enqueue(fire)
     })
     return this

@@ -9,6 +9,9 @@ import type { TaskMeter } from './scheduler.ts'
  */
 const maxCollectedTaskMs = 1
 
+/** A rough reading is repeated for this long. The system calls would otherwise add to the task. */
+const roughReadingNs = 100_000n
+
 export function createTaskMeter(): TaskMeter {
   const schedstat = openSync('/proc/thread-self/schedstat', 'r')
   const buffer = Buffer.alloc(64)
@@ -23,11 +26,18 @@ export function createTaskMeter(): TaskMeter {
   return () => {
     const heapBefore = getHeapStatistics().used_heap_size
     const startMs = readCpuMs()
+    let readAt = process.hrtime.bigint()
+    let cpuMs = 0
 
-    return () => {
-      const cpuMs = readCpuMs() - startMs
-      if (cpuMs <= maxCollectedTaskMs) return cpuMs
-      return getHeapStatistics().used_heap_size < heapBefore ? maxCollectedTaskMs : cpuMs
+    return (precision) => {
+      if (precision === 'rough' && process.hrtime.bigint() < readAt + roughReadingNs) return cpuMs
+
+      cpuMs = readCpuMs() - startMs
+      const wasCollected =
+        cpuMs > maxCollectedTaskMs && getHeapStatistics().used_heap_size < heapBefore
+      if (wasCollected) cpuMs = maxCollectedTaskMs
+      readAt = process.hrtime.bigint()
+      return cpuMs
     }
   }
 }

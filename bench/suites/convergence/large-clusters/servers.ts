@@ -9,6 +9,7 @@ import { sum } from '../../../harness/numbers.ts'
 import { MeasurementError } from '../../../harness/experiment.ts'
 
 const timeoutMs = 120_000
+const maxNamedLinks = 10
 
 /** A checksum of a set of states, which makes it cheap to compare the sets of many nodes. */
 class Checksum {
@@ -162,14 +163,25 @@ export class Servers {
     const holdsFor = ({ node }: Server): boolean =>
       node?.members().filter((member) => member.status === 'alive' && holds(member)).length ===
       servers.length - 1
-    return this.#until(description, 100, () => servers.every(holdsFor))
+    const describeRest = (): string => {
+      const links = servers.flatMap((server) => findLinksWithout(server, servers, holds))
+      return `, for ${links.length} links: ${links.slice(0, maxNamedLinks).join(', ')}`
+    }
+    return this.#until(description, 100, () => servers.every(holdsFor), describeRest)
   }
 
-  async #until(description: string, pollIntervalMs: number, isDone: () => boolean): Promise<void> {
+  async #until(
+    description: string,
+    pollIntervalMs: number,
+    isDone: () => boolean,
+    describeRest = (): string => '',
+  ): Promise<void> {
     const deadline = this.scheduler.now + timeoutMs
     while (!isDone()) {
       if (this.scheduler.now > deadline) {
-        throw new MeasurementError(`${description} took more than ${timeoutMs / 1000} s`)
+        throw new MeasurementError(
+          `${description} took more than ${timeoutMs / 1000} s${describeRest()}`,
+        )
       }
       await sleep(pollIntervalMs)
     }
@@ -177,3 +189,22 @@ export class Servers {
 }
 
 type Member = ReturnType<Node['members']>[number]
+
+/** Describes each link from `viewer` to another server for which `holds` is false. */
+function findLinksWithout(
+  viewer: Server,
+  servers: readonly Server[],
+  holds: (member: Member) => boolean,
+): string[] {
+  const members = viewer.node?.members() ?? []
+  return servers
+    .filter((server) => server !== viewer)
+    .flatMap(({ name, node }) => {
+      const member = members.find(({ peer }) => peer === node?.peer)
+      if (member === undefined) return `${viewer.name} to ${name} (unknown)`
+      if (member.status === 'alive' && holds(member)) return []
+
+      const path = member.connected ? 'connected' : 'relayed'
+      return `${viewer.name} to ${name} (${member.status}, ${path}, ${member.distance})`
+    })
+}
