@@ -23,6 +23,7 @@ const challenge = (accusers: string[], overrides: Partial<Challenge> = {}): Chal
   suspectAt: 100,
   accusers: new Set(accusers),
   isRefused: false,
+  isOwnOutage: false,
   reconnectGraceEndsAt: undefined,
   ...overrides,
 })
