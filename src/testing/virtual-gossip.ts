@@ -64,9 +64,17 @@ export class VirtualGossip {
     this.counts.messages_in += 1
     this.counts.bytes_in += data.length
 
-    const isAccepted = node.handlers!.onMessage(data, from.id)
+    let delay: Promise<void> | undefined
+    const isAccepted = node.handlers!.onMessage(data, from.id, (until) => {
+      delay = until
+    })
     if (!isAccepted || !node.lan.isForwarding) return
-    for (const peer of this.#mesh) if (peer !== from) this.#send(peer, message)
+
+    const forward = (): void => {
+      for (const peer of this.#mesh) if (peer !== from) this.#send(peer, message)
+    }
+    if (delay === undefined) forward()
+    else void delay.then(forward)
   }
 
   onNeighbourAdded(peer: Peer): void {

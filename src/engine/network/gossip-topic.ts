@@ -144,8 +144,13 @@ export class GossipTopic {
     pubsub.topicValidators.set(this.name, (neighbour: PeerId, { data }: Message) => {
       this.counts.messagesIn += 1
       this.counts.bytesIn += data.length
-      const shouldForward = handlers.onMessage(data, neighbour.toString())
-      return shouldForward ? TopicValidatorResult.Accept : TopicValidatorResult.Ignore
+
+      let delay: Promise<void> | undefined
+      const shouldForward = handlers.onMessage(data, neighbour.toString(), (until) => {
+        delay = until
+      })
+      const result = shouldForward ? TopicValidatorResult.Accept : TopicValidatorResult.Ignore
+      return delay?.then(() => result) ?? result
     })
   }
 

@@ -1,7 +1,8 @@
 /** Tests the extra heartbeats of a node that is not connected to every member of a large LAN. */
 import type { VirtualServer } from 'lampfield/testing'
-import { describe, expect, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { GossipMessage } from '../../../src/engine/feed/messages.ts'
+import { SyncClient } from '../../../src/engine/replication/sync/client.ts'
 import { atFullLevel } from '../../support/level.ts'
 import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
 import { waitUntil, waitUntilAllAlive } from '../../support/virtual-wait.ts'
@@ -65,6 +66,18 @@ describe('a newcomer in a cluster of more than 25 members', () => {
     await connectUntil(8)
 
     expect(others.filter((server) => !showsLamp(server)).map(({ name }) => name)).toEqual([])
+  })
+
+  test('reaches all servers with one heartbeat, which costs each of them one sync', async () => {
+    const { cluster, others, connectUntil } = await startNewcomer(26)
+    const syncs = vi.spyOn(SyncClient.prototype, 'sync')
+    onTestFinished(() => syncs.mockRestore())
+
+    await connectUntil(2)
+    await cluster.pass(200)
+
+    expect(others.filter((server) => !showsLamp(server)).map(({ name }) => name)).toEqual([])
+    expect(syncs.mock.calls.filter(([, trigger]) => trigger === 'gap').length).toBeLessThan(26)
   })
 
   test('sends a heartbeat whenever its neighbours have doubled, until it has all', async () => {
