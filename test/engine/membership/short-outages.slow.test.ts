@@ -8,7 +8,8 @@ const count = 36
 describe('a server that returns from a short outage', () => {
   test('shows the lamps of all live servers after its first sync, and no others', async () => {
     const cluster = new FaithfulCluster({ seed: 1 })
-    const [returning, , failed, ...others] = await cluster.add(count)
+    const [returning, , failed] = await cluster.add(3)
+    const others = await cluster.add(count - 3)
     await waitUntilAllNear(cluster)
     for (const { name, node } of cluster.servers) {
       await node.set('device_state', name, 'INUSE')

@@ -126,8 +126,10 @@ test('a node that returns from a freeze accuses nobody in its extra heartbeats',
 
   const publish = vi.spyOn(frozen.network, 'publish')
   cluster.hub.heal()
-  for (const { network, node } of others) void frozen.network.dial(network.addresses(), node.peer)
-  await waitUntil(cluster, () => frozen.network.neighbours.size === others.length, 1000)
+  const reached = others.slice(0, 16)
+  for (const { name } of others.slice(reached.length)) cluster.hub.cut(frozen.name, name)
+  for (const { network, node } of reached) void frozen.network.dial(network.addresses(), node.peer)
+  await waitUntil(cluster, () => frozen.network.neighbours.size === reached.length, 1000)
 
   const messages = publish.mock.calls.map(([data]) => GossipMessage.decode(data))
   expect(messages.map(({ suspects }) => suspects.length)).toEqual([0, 0, 0, 0])
