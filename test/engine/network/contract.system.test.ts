@@ -8,10 +8,7 @@ import { hasPrerequisites } from '../../support/machine.ts'
 import { runOnLibp2p } from '../../support/network-contract/real-world.ts'
 import { scenarios } from '../../support/network-contract/scenarios.ts'
 
-/** The gate takes every second of the short scenarios, because each starts several processes. */
-const sample = isFullLevel
-  ? scenarios
-  : scenarios.filter(({ isLong }) => isLong !== true).filter((_, index) => index % 2 === 0)
+const sample = scenarios.filter(({ isLong }) => isFullLevel || isLong !== true)
 
 // The scenarios mostly wait for timeouts.
 vi.setConfig({ maxConcurrency: scenarios.length })

@@ -171,7 +171,7 @@ describe
       t.expect(await servers[1]!.run(({ warnings }) => warnings)).toEqual([])
     })
 
-    fullTest('keep their states behind NAT when the head office restarts', async (t) => {
+    test('keep their states behind NAT when the head office restarts', async (t) => {
       const { servers } = await startSites(t, { nat: true }, { nat: true })
       await servers[0]!.run(restart)
       const known = await servers[0]!.run(async ({ node }) =>
