@@ -1,6 +1,7 @@
 import type { VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import type { VirtualLan } from '../../../src/testing/virtual-lan.ts'
+import { keepOnlyHeaders } from '../../support/sync-faults.ts'
 import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
 import { waitUntil, waitUntilAllAlive } from '../../support/virtual-wait.ts'
 
@@ -108,6 +109,23 @@ describe('a leader with a quorum that returns', () => {
     cluster.hub.heal()
     for (const { name } of others.slice(1)) cluster.hub.cut('server1', name)
     expect(await observe(servers, 10_000)).toEqual(['done INUSE'])
+  })
+
+  test('does not count a relayed server after a sync that left its writes missing', async () => {
+    const servers = await startServers(4, 1)
+    const { cluster, leader, others } = servers
+    keepOnlyHeaders(leader)
+
+    // The outage is too short for the leader to drop any feed.
+    cluster.hub.partition([leader.name])
+    for (const { node } of others) leader.network.disconnect(node.peer)
+    await recordJob(others[2]!)
+    await cluster.pass(300)
+
+    cluster.hub.heal()
+    for (const { name } of others.slice(1)) cluster.hub.cut(leader.name, name)
+    others[1]!.kill({ power: true })
+    expect(await observe(servers, 10_000)).toEqual([])
   })
 
   test('does not wait for a far server that stalls too', async () => {

@@ -5,6 +5,7 @@
 import type { VirtualLine } from 'lampfield/testing'
 import { VirtualServer } from '../../../src/testing/virtual-cluster.ts'
 import { interruptSync } from '../../support/sync-faults.ts'
+import { addServers } from '../../support/virtual-cluster.ts'
 import { RandomHistory } from './random-history.ts'
 import { describeSettings, type Choices, type HistoryOptions } from './settings.ts'
 
@@ -43,6 +44,7 @@ class JoinHistory extends RandomHistory {
       for (const server of office) await server.stop()
       for (const server of office) await server.start()
     }
+    if (this.chance(0.4)) await this.#restartWithBrokenSync(office[0]!)
     await this.pass(this.pick([0, 5000]))
 
     const { branch, wanLink } = await this.#addBranch()
@@ -52,6 +54,53 @@ class JoinHistory extends RandomHistory {
     await this.#expectHandoffOrWarning()
 
     if (this.chance(0.5)) await this.#joinBehindFailingLink()
+  }
+
+  /**
+   * Restarts a server that has missed a value whose author is gone, and breaks its first sync between
+   * the states and the values. A server with a disk need not wait for a source that has crashed.
+   */
+  async #restartWithBrokenSync(source: VirtualServer): Promise<void> {
+    const [author, late] = await addServers(this, 2, this.#options)
+    await this.pass(5000)
+    await late.stop()
+    this.#values.set('site/mode', 'night')
+    await author.node.set(db, 'site/mode', 'night')
+    await this.pass(1000)
+    await author.stop()
+
+    const hasDisk = this.chance(0.5)
+    const fault = hasDisk || this.chance(0.5) ? 'outage' : 'crash'
+    this.log('== a first sync breaks', { hasDisk, fault })
+    if (!hasDisk) late.disk.clear()
+    await late.start()
+
+    let isSourceDown = false
+    interruptSync(late, this.pick([1, 2, 3]), () => {
+      if (fault === 'crash') {
+        isSourceDown = true
+        return source.kill()
+      }
+      for (const peer of [...late.network.neighbours.keys()]) late.network.disconnect(peer)
+      this.hub.partition([late.name])
+      this.clock.after(500 + 1500 * this.random(), () => this.hub.heal())
+    })
+
+    const startedAt = this.now
+    const restartAt = startedAt + 5000 + 10_000 * this.random()
+    while (!late.node.isReady() || isSourceDown) {
+      await this.pass(25)
+      if (this.now > startedAt + 120_000) this.fail(14, `${late.name} is not ready`)
+      if (late.node.isReady() && late.node.get(db, 'site/mode') === undefined) {
+        this.fail(19, `${late.name} is ready without the value that it had missed`)
+      }
+      if (isSourceDown && this.now > restartAt) {
+        isSourceDown = false
+        await source.start()
+      }
+    }
+    await this.pass(3000)
+    await late.stop()
   }
 
   async #writeValues({ name, node }: VirtualServer): Promise<void> {

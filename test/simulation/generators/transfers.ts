@@ -13,6 +13,9 @@ const valueBytes = 1000
 /** How long the link needs to carry the values once. The longest timeout of a connection is 60 s. */
 const transferMs = { min: 65_000, max: 100_000 }
 
+/** About the narrowest link on which a ping is still fast enough for a LAN. */
+const nearLink = { roundTripMs: 1, kbitPerSecond: 500 }
+
 /** Runs the history for a seed, and throws if it violates invariant 1, 10 or 24. */
 export async function simulateTransfers(seed: number, options: HistoryOptions = {}): Promise<void> {
   await new TransferHistory(seed, options).run()
@@ -20,8 +23,9 @@ export async function simulateTransfers(seed: number, options: HistoryOptions = 
 
 class TransferHistory extends RandomHistory {
   readonly #linkOptions = {
-    roundTripMs: this.pick([1, 1, 3, 40, 600]),
-    kbitPerSecond: this.pick([64, 128, 400]),
+    ...(this.chance(0.5)
+      ? nearLink
+      : { roundTripMs: this.pick([1, 40, 600]), kbitPerSecond: this.pick([64, 128]) }),
     bufferMs: this.pick([50, 400, 1000]),
     nat: this.chance(0.3),
   }
