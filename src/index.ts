@@ -16,14 +16,18 @@ export type {
   StartOptions,
   StopOptions,
   WaitOptions,
-} from './engine/node-arguments.ts'
+} from './engine/node/node-arguments.ts'
 export type { ChannelOption } from './engine/options.ts'
-export type * from './engine/views.ts'
-export type { WatchedChange } from './engine/watch.ts'
-export { type ListenerOptions, type NodeEvent, TypedEventTarget } from './engine/event-target.ts'
-export type { Cancel } from './engine/abort.ts'
-export type { Clock } from './engine/clock.ts'
-export { pinoLog, type Log, type PinoLike } from './engine/log.ts'
+export type * from './engine/model/views.ts'
+export type { WatchedChange } from './engine/node/watch.ts'
+export {
+  type ListenerOptions,
+  type NodeEvent,
+  TypedEventTarget,
+} from './engine/node/event-target.ts'
+export type { Cancel } from './engine/basics/abort.ts'
+export type { Clock } from './engine/basics/clock.ts'
+export { pinoLog, type Log, type PinoLike } from './engine/basics/log.ts'
 export type { Identity } from './engine/network/identity.ts'
 export type { Network, NetworkHandlers } from './engine/network/network.ts'
 export type { Storage } from './engine/storage/storage.ts'

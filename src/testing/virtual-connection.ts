@@ -1,5 +1,5 @@
 /** A simulated libp2p connection, and the pings and requests that travel on its streams. */
-import type { Clock } from '../engine/clock.ts'
+import type { Clock } from '../engine/basics/clock.ts'
 import { LampfieldError } from '../engine/model/error.ts'
 import { limits } from '../engine/network/limits.ts'
 import type { NetworkHandlers } from '../engine/network/network.ts'

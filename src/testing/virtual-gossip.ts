@@ -2,7 +2,7 @@
  * Simulates gossipsub. A node sends its own messages to all neighbours, and forwards those of others
  * to a subset of them, its _mesh_.
  */
-import type { Clock } from '../engine/clock.ts'
+import type { Clock } from '../engine/basics/clock.ts'
 import { maxPublishBytes, type NetworkHandlers } from '../engine/network/network.ts'
 import type { Peer } from './virtual-connection.ts'
 import type { GossipMessage, NetworkEndpoint, VirtualLan } from './virtual-lan.ts'

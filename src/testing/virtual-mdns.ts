@@ -2,7 +2,7 @@
  * Simulates when a node sends mDNS packets, as `engine/network/discovery` does. Only a faithful
  * network uses this. See `VirtualLan.isFaithful`.
  */
-import { every, type Clock } from '../engine/clock.ts'
+import { every, type Clock } from '../engine/basics/clock.ts'
 
 /** The time from the start of a node until its first packets. */
 const startDelayMs = { min: 50, max: 200 }

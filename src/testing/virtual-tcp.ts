@@ -2,7 +2,7 @@
  * Simulates what the kernels of two hosts do with a TCP connection. A LAN and a WAN differ only in
  * the `Path` between the hosts.
  */
-import type { Cancel } from '../engine/abort.ts'
+import type { Cancel } from '../engine/basics/abort.ts'
 import type { VirtualHost } from './virtual-host.ts'
 import type { VirtualLan } from './virtual-lan.ts'
 import type { FirewallAction, Route } from './virtual-line.ts'

@@ -10,7 +10,7 @@ import { createServer, type Socket } from 'node:net'
 import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { beforeEach, describe, expect, test, vi } from 'vitest'
-import { silentLog } from '../../src/engine/log.ts'
+import { silentLog } from '../../src/engine/basics/log.ts'
 import { resolveName } from '../../src/engine/network/resolver.ts'
 import {
   findConfigFile,

@@ -8,7 +8,7 @@ import { join } from 'node:path'
 
 import { setTimeout } from 'node:timers/promises'
 import { describe, expect, test, type TestContext } from 'vitest'
-import { version } from '../../src/engine/version.ts'
+import { version } from '../../src/engine/basics/version.ts'
 import { ApiClient } from '../../src/app/api/client/client.ts'
 import type { DeviceState } from '../../src/index.ts'
 import { bundle, bundleRevision } from '../support/bundle.ts'

@@ -1,5 +1,5 @@
 import { describe, expect, test, vi } from 'vitest'
-import { EventQueue, type Work } from '../../src/engine/event-queue.ts'
+import { EventQueue, type Work } from '../../src/engine/basics/event-queue.ts'
 import { VirtualClock } from '../../src/testing/virtual-clock.ts'
 
 const failure = new TypeError('a bug')

@@ -1,7 +1,7 @@
 /** Tests a new node whose only peer completes a handshake, and then does not send its values. */
 import { describe, expect, test } from 'vitest'
 import { ApiServer } from '../../src/app/api/server.ts'
-import { silentLog } from '../../src/engine/log.ts'
+import { silentLog } from '../../src/engine/basics/log.ts'
 import { cli } from '../support/cli.ts'
 import { makeTempDirectory } from '../support/machine.ts'
 import { addServers, FaithfulCluster } from '../support/virtual-cluster.ts'

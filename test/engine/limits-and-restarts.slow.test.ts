@@ -1,6 +1,6 @@
 import { entityIdOf, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
-import { sleep } from '../../src/engine/clock.ts'
+import { sleep } from '../../src/engine/basics/clock.ts'
 import { VirtualNetwork } from '../../src/testing/virtual-network.ts'
 import type { Storage } from '../../src/engine/storage/storage.ts'
 import { FaithfulCluster } from '../support/virtual-cluster.ts'

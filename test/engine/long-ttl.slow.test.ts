@@ -1,7 +1,7 @@
 /** Tests a time to live that is longer than the longest delay of a Node.js timer. */
 import type { VirtualCluster } from 'lampfield/testing'
 import { afterEach, describe, expect, test, vi } from 'vitest'
-import { systemClock } from '../../src/engine/clock.ts'
+import { systemClock } from '../../src/engine/basics/clock.ts'
 import { startVirtualCluster } from '../support/virtual-cluster.ts'
 
 const dayMs = 86_400_000

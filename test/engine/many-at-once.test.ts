@@ -1,8 +1,8 @@
 /** Checks that many waits, listeners and expiries share their timers, and take turns. */
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { EventQueue } from '../../src/engine/event-queue.ts'
+import { EventQueue } from '../../src/engine/basics/event-queue.ts'
 import { ExpiryTimers } from '../../src/engine/replication/expiry-timers.ts'
-import { conditionPollIntervalMs } from '../../src/engine/waiting.ts'
+import { conditionPollIntervalMs } from '../../src/engine/basics/waiting.ts'
 import { createNode } from '../../src/index.ts'
 import { FaithfulCluster, startVirtualCluster } from '../support/virtual-cluster.ts'
 

@@ -1,6 +1,6 @@
 import { createNode } from 'lampfield'
 import { describe, expect, test, vi } from 'vitest'
-import { silentLog } from '../../src/engine/log.ts'
+import { silentLog } from '../../src/engine/basics/log.ts'
 import { startVirtualCluster } from '../support/virtual-cluster.ts'
 
 describe('the metadata of a node', () => {

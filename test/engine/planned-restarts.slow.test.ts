@@ -1,6 +1,6 @@
 import { defineChannel, isFiniteNumber, type NodeOptions } from 'lampfield'
 import { describe, expect, test, vi } from 'vitest'
-import { silentLog } from '../../src/engine/log.ts'
+import { silentLog } from '../../src/engine/basics/log.ts'
 import { LampfieldError } from '../../src/engine/model/error.ts'
 import { failSyncs } from '../support/sync-faults.ts'
 import { addServers, FaithfulCluster } from '../support/virtual-cluster.ts'

@@ -2,7 +2,7 @@
 import { getEventListeners } from 'node:events'
 import type { Node } from 'lampfield'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { onAbort } from '../../src/engine/abort.ts'
+import { onAbort } from '../../src/engine/basics/abort.ts'
 import { startVirtualCluster } from '../support/virtual-cluster.ts'
 
 const keys = Array.from({ length: 20 }, (_, index) => `PJSIP/${index}`)

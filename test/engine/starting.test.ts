@@ -1,7 +1,7 @@
 /** Tests how long `start()` waits for the other nodes. */
 import { createNode, defineChannel, type Node, type NodeOptions } from 'lampfield'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { silentLog } from '../../src/engine/log.ts'
+import { silentLog } from '../../src/engine/basics/log.ts'
 import { makeTempDirectory } from '../support/machine.ts'
 import { startVirtualCluster } from '../support/virtual-cluster.ts'
 

@@ -6,8 +6,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { createNode, type Node } from 'lampfield'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { watchdogIntervalMs } from '../../src/app/daemon/systemd.ts'
-import { systemClock } from '../../src/engine/clock.ts'
-import { silentLog } from '../../src/engine/log.ts'
+import { systemClock } from '../../src/engine/basics/clock.ts'
+import { silentLog } from '../../src/engine/basics/log.ts'
 
 const db = 'shared_db'
 const options = { mdns: false, listen: ['127.0.0.1:0'], channels: [db] }

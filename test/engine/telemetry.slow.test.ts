@@ -1,7 +1,7 @@
 /** Tests the log lines and counters that a node produces when something fails. */
 import type { NodeOptions } from 'lampfield'
 import { describe, expect, test, vi } from 'vitest'
-import { DeadlineTimer, guardTimers } from '../../src/engine/clock.ts'
+import { DeadlineTimer, guardTimers } from '../../src/engine/basics/clock.ts'
 import { GossipMessage } from '../../src/engine/feed/messages.ts'
 import { forgeUpdate } from '../support/hostile-member.ts'
 import { interruptSync } from '../support/sync-faults.ts'

@@ -1,7 +1,7 @@
 /** Runs the recipes of the deployment page through rolling updates, crashes and partitions. */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { sleep } from '../../src/engine/clock.ts'
+import { sleep } from '../../src/engine/basics/clock.ts'
 import { migrateOnce, migration } from './fragments/deployment-step.ts'
 import { createCounter, hits } from './fragments/lasting-counter.ts'
 

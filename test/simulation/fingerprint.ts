@@ -4,7 +4,7 @@
  */
 import { createHash } from 'node:crypto'
 import type { Condition } from '../../src/engine/model/condition.ts'
-import type { Node } from '../../src/engine/node.ts'
+import type { Node } from '../../src/engine/node/node.ts'
 import { VirtualServer } from '../../src/testing/virtual-cluster.ts'
 import { VirtualNetwork } from '../../src/testing/virtual-network.ts'
 

@@ -7,13 +7,13 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { start } from '@libp2p/interface'
 import type { MulticastDNSComponents } from '@libp2p/mdns'
 import { createLibp2p } from 'libp2p'
-import { systemClock } from '../../src/engine/clock.ts'
-import { silentLog } from '../../src/engine/log.ts'
+import { systemClock } from '../../src/engine/basics/clock.ts'
+import { silentLog } from '../../src/engine/basics/log.ts'
 import { createIdentity } from '../../src/engine/network/identity.ts'
 import { MdnsSupplement } from '../../src/engine/network/discovery/mdns-supplement.ts'
 import { Mdns } from '../../src/engine/network/discovery/mdns.ts'
 import { protocolsOf } from '../../src/engine/network/protocols.ts'
-import { Telemetry } from '../../src/engine/telemetry.ts'
+import { Telemetry } from '../../src/engine/basics/telemetry.ts'
 
 const count = Number(process.argv[2])
 const { services } = await createLibp2p({

@@ -6,7 +6,7 @@
 import { once } from 'node:events'
 import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'node:http'
 import type { AddressInfo, ListenOptions } from 'node:net'
-import { allSettledOrAborted } from '../../engine/abort.ts'
+import { allSettledOrAborted } from '../../engine/basics/abort.ts'
 import { LampfieldError, type ErrorCode } from '../../engine/model/error.ts'
 import { maxRequestBytes } from './app.ts'
 import { http } from './client/request.ts'

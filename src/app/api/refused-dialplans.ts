@@ -4,8 +4,8 @@
  */
 import type { IncomingMessage } from 'node:http'
 import { join } from 'node:path'
-import type { Clock } from '../../engine/clock.ts'
-import type { Log } from '../../engine/log.ts'
+import type { Clock } from '../../engine/basics/clock.ts'
+import type { Log } from '../../engine/basics/log.ts'
 import type { Symptom } from '../../engine/model/condition.ts'
 import { RestartFile } from '../../pbx/bridge/storage/restart-file.ts'
 

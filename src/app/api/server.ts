@@ -4,9 +4,9 @@
  * configured.
  */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
-import { sleep, systemClock, type Clock } from '../../engine/clock.ts'
-import type { Log } from '../../engine/log.ts'
-import type { Node } from '../../engine/node.ts'
+import { sleep, systemClock, type Clock } from '../../engine/basics/clock.ts'
+import type { Log } from '../../engine/basics/log.ts'
+import type { Node } from '../../engine/node/node.ts'
 import type { Symptom } from '../../engine/model/condition.ts'
 import { authorise } from './access.ts'
 import { createApp, isDialplanRequest, problemContentType } from './app.ts'

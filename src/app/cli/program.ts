@@ -3,7 +3,7 @@
  * exit code.
  */
 import { Command as Parser, CommanderError, Help } from 'commander'
-import { isBug } from '../../engine/telemetry.ts'
+import { isBug } from '../../engine/basics/telemetry.ts'
 import { ApiClient } from '../api/client/client.ts'
 import { parseRemoteNode } from '../api/client/remote.ts'
 import { invalidArgument, LampfieldError, messageOf } from '../../engine/model/error.ts'

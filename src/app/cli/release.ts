@@ -2,7 +2,7 @@
 import { readFileSync, realpathSync } from 'node:fs'
 import { isAbsolute, join } from 'node:path'
 import type { NodeInfo } from '../api/schemas.ts'
-import { isBug } from '../../engine/telemetry.ts'
+import { isBug } from '../../engine/basics/telemetry.ts'
 import type { Symptom } from '../../engine/model/condition.ts'
 import { installationRoot } from '../installation.ts'
 

@@ -2,9 +2,9 @@
  * Implements the `on_change` hook, a user's program that runs when a device state or a mailbox
  * changes. This file decides which changes trigger the program, and in what order.
  */
-import { allSettledOrAborted } from '../../engine/abort.ts'
-import type { Log } from '../../engine/log.ts'
-import type { Node } from '../../engine/node.ts'
+import { allSettledOrAborted } from '../../engine/basics/abort.ts'
+import type { Log } from '../../engine/basics/log.ts'
+import type { Node } from '../../engine/node/node.ts'
 import { eventChannelNames } from '../../pbx/states/built-in-channels.ts'
 import { messageOf } from '../../engine/model/error.ts'
 import { createGlobMatcher } from '../../engine/model/name.ts'

@@ -4,7 +4,7 @@
  * with any number of states, and a power cut loses only the last lines.
  */
 import { join } from 'node:path'
-import type { Log } from '../../engine/log.ts'
+import type { Log } from '../../engine/basics/log.ts'
 import { systemFiles } from '../../pbx/bridge/storage/files.ts'
 import { Journal } from '../../pbx/bridge/storage/journal.ts'
 import { RestartFile } from '../../pbx/bridge/storage/restart-file.ts'

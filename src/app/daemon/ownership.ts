@@ -4,7 +4,7 @@
  */
 import { lstatSync, readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { isBug } from '../../engine/telemetry.ts'
+import { isBug } from '../../engine/basics/telemetry.ts'
 import { LampfieldError } from '../../engine/model/error.ts'
 
 /**

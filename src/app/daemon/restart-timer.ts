@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path'
 import { RestartFile } from '../../pbx/bridge/storage/restart-file.ts'
-import type { Log } from '../../engine/log.ts'
+import type { Log } from '../../engine/basics/log.ts'
 
 /**
  * Minimum time that the other servers are asked to wait for this node to restart. A busy server can

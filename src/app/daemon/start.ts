@@ -5,7 +5,7 @@
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { join } from 'node:path'
-import { pinoLog, type Log } from '../../engine/log.ts'
+import { pinoLog, type Log } from '../../engine/basics/log.ts'
 import { storeInUseError } from '../../engine/storage/errors.ts'
 import { controlSocketPath } from '../api/client/control-socket.ts'
 import { messageOf } from '../../engine/model/error.ts'

@@ -5,7 +5,7 @@
 import type { ChannelKey } from '../feed/segment.ts'
 import type { Member } from '../membership/member.ts'
 import { hasCaughtUp } from '../replication/sync/client.ts'
-import type { RoundTripReport } from '../views.ts'
+import type { RoundTripReport } from '../model/views.ts'
 import type { InspectedNode } from './inspected.ts'
 
 /** The key of the test changes. No node can open its channel, so applications never see them. */

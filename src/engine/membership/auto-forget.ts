@@ -5,7 +5,7 @@
  * A timeout cannot tell a dead server from a long partition, so hiding affects only what this node
  * reports. Unlike `forget`, it keeps the server's addresses, values and vote in a pair.
  */
-import type { Clock } from '../clock.ts'
+import type { Clock } from '../basics/clock.ts'
 import type { NodeStore } from '../storage/node-store.ts'
 import type { Description } from './description.ts'
 import { missingPartnerOf } from './election/pair.ts'

@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Connection, PeerId } from '@libp2p/interface'
 import { peerIdFromString } from '@libp2p/peer-id'
-import type { Telemetry } from '../telemetry.ts'
+import type { Telemetry } from '../basics/telemetry.ts'
 import type { Libp2pNode } from './libp2p-node.ts'
 import { limits } from './limits.ts'
 import { Pinger } from './pings.ts'

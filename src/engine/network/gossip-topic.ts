@@ -6,7 +6,7 @@
 import { hash } from 'node:crypto'
 import { gossipsub, TopicValidatorResult, type Message } from '@chainsafe/libp2p-gossipsub'
 import type { PeerId } from '@libp2p/interface'
-import type { Telemetry } from '../telemetry.ts'
+import type { Telemetry } from '../basics/telemetry.ts'
 import { withoutPort } from './address.ts'
 import type { Connections } from './connections.ts'
 import { decorate } from './workarounds/decorate.ts'

@@ -4,7 +4,7 @@
  */
 import { BlockList } from 'node:net'
 import { networkInterfaces, type NetworkInterfaceInfo } from 'node:os'
-import { isBug } from '../telemetry.ts'
+import { isBug } from '../basics/telemetry.ts'
 
 export type InterfaceTable = ReturnType<typeof networkInterfaces>
 

@@ -19,7 +19,7 @@ import type { ConnectionGater, ConnectionProtector, Libp2p } from '@libp2p/inter
 import { tcp, type TCPSocketOptions } from '@libp2p/tcp'
 import { multiaddr, type Multiaddr } from '@multiformats/multiaddr'
 import { createLibp2p } from 'libp2p'
-import type { Telemetry } from '../telemetry.ts'
+import type { Telemetry } from '../basics/telemetry.ts'
 import { portOf, reachableAddresses } from './address.ts'
 import { withFewerWrites } from './workarounds/fewer-writes.ts'
 import type { Identity } from './identity.ts'

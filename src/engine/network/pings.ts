@@ -3,7 +3,7 @@
  * echoes as the acknowledgement.
  */
 import type { Connection, Stream } from '@libp2p/interface'
-import type { Telemetry } from '../telemetry.ts'
+import type { Telemetry } from '../basics/telemetry.ts'
 import { limits } from './limits.ts'
 
 /** Sends pings on one connection and measures their round-trip time. */

@@ -5,7 +5,7 @@
 import { hash } from 'node:crypto'
 import type { ConnectionProtector, MessageStream, MultiaddrConnection } from '@libp2p/interface'
 import { byteStream } from '@libp2p/utils'
-import type { Log } from '../log.ts'
+import type { Log } from '../basics/log.ts'
 import { hostOf } from './address.ts'
 import { encryptSocket } from './encrypted-socket.ts'
 import { withJoinedWrites } from './workarounds/fewer-writes.ts'

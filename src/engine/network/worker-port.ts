@@ -7,10 +7,10 @@
  * `peers` of other nodes can name, belongs to one worker until it stops and another takes it over.
  */
 import cluster from 'node:cluster'
-import { onAbort } from '../abort.ts'
-import { sleep, systemClock } from '../clock.ts'
-import type { Log } from '../log.ts'
-import type { Telemetry } from '../telemetry.ts'
+import { onAbort } from '../basics/abort.ts'
+import { sleep, systemClock } from '../basics/clock.ts'
+import type { Log } from '../basics/log.ts'
+import type { Telemetry } from '../basics/telemetry.ts'
 import { portOf, withoutPort } from './address.ts'
 
 const retryIntervalMs = 1000

@@ -2,9 +2,9 @@
  * Timers for values with a time to live. Their tasks run in time slices, because the values of a
  * whole import can expire at the same moment, and Node.js runs all due timers without a pause.
  */
-import type { Cancel } from '../abort.ts'
-import type { Clock } from '../clock.ts'
-import type { EventSink, Work } from '../event-queue.ts'
+import type { Cancel } from '../basics/abort.ts'
+import type { Clock } from '../basics/clock.ts'
+import type { EventSink, Work } from '../basics/event-queue.ts'
 
 /** This many tasks of a burst run in their timers, so that a later timer never reads their values. */
 const maxImmediateTasks = 100

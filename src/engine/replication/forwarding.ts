@@ -6,7 +6,7 @@
  * An _urgent_ message accuses a member or refutes an accusation. It reports 0 connections, because
  * one of them may have failed unnoticed.
  */
-import type { Clock } from '../clock.ts'
+import type { Clock } from '../basics/clock.ts'
 import type { Message } from '../feed/messages.ts'
 import type { Member } from '../membership/member.ts'
 import type { Memberlist } from '../membership/memberlist.ts'

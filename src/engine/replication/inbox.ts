@@ -3,7 +3,7 @@
  * There is a separate queue for each author, so one author's messages are applied in order without
  * delaying those of other authors.
  */
-import type { EventSink, Work } from '../event-queue.ts'
+import type { EventSink, Work } from '../basics/event-queue.ts'
 import type { Member } from '../membership/member.ts'
 
 /**

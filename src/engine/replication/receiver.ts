@@ -14,13 +14,13 @@
  * this node does not use the copy while A's heartbeat is below 20. A learns about heartbeat 20 in
  * its next sync, and continues from there.
  */
-import type { EventSink, Work } from '../event-queue.ts'
+import type { EventSink, Work } from '../basics/event-queue.ts'
 import { Head, type Message } from '../feed/messages.ts'
 import type { HeartbeatSource, FailureDetector } from '../membership/liveness/failure-detector.ts'
 import type { OtherMember } from '../membership/member.ts'
 import type { Memberlist } from '../membership/memberlist.ts'
 import type { Network } from '../network/network.ts'
-import type { DropReason, Telemetry } from '../telemetry.ts'
+import type { DropReason, Telemetry } from '../basics/telemetry.ts'
 import type { EntryLimit } from './entry-limit.ts'
 import type { Delivery, ReplicationEvent } from './events.ts'
 import { Inbox } from './inbox.ts'

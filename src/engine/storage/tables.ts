@@ -10,7 +10,7 @@ import { cp, readdir, readFile, rm } from 'node:fs/promises'
 import nodeModule from 'node:module'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import type { Log } from '../log.ts'
+import type { Log } from '../basics/log.ts'
 import { damagedStoreError, fallbackIfMissing } from './errors.ts'
 
 /**

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import type { EntryView } from '../../../src/engine/views.ts'
+import type { EntryView } from '../../../src/engine/model/views.ts'
 import { findDuplicatePhonesWarning } from '../../../src/app/api/inspection/duplicate-phones.ts'
 
 const entry = (name: string, key: string, value: string, counted = true): EntryView => ({

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { collectEntries } from '../../../src/app/api/inspection/read-entries.ts'
 import { stringifyInTurns } from '../../../src/app/api/inspection/turns.ts'
-import type { EntryView } from '../../../src/engine/views.ts'
+import type { EntryView } from '../../../src/engine/model/views.ts'
 
 const entryOf = (key: string, name: string): EntryView => ({
   key,

@@ -4,7 +4,7 @@ import { Agent, get, type IncomingMessage, type RequestOptions } from 'node:http
 import { text } from 'node:stream/consumers'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { controlSocketPath } from '../../../src/app/api/client/control-socket.ts'
-import { systemClock, type Clock } from '../../../src/engine/clock.ts'
+import { systemClock, type Clock } from '../../../src/engine/basics/clock.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
 import { tokenHeader } from '../../support/http-token.ts'
 

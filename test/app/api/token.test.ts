@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { PassThrough, Readable } from 'node:stream'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { run } from '../../../src/app/cli/program.ts'
-import { systemClock } from '../../../src/engine/clock.ts'
+import { systemClock } from '../../../src/engine/basics/clock.ts'
 import { cli } from '../../support/cli.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
 

@@ -1,6 +1,6 @@
 import type { Node } from 'lampfield'
 import { describe, expect, test } from 'vitest'
-import { silentLog } from '../../../src/engine/log.ts'
+import { silentLog } from '../../../src/engine/basics/log.ts'
 import { AlarmHook } from '../../../src/app/daemon/alarm-hook.ts'
 import { readConfiguration } from '../../../src/app/daemon/configuration/configuration.ts'
 import { HookRunner } from '../../../src/app/daemon/hook-runner.ts'

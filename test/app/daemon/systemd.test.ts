@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test, vi } from 'vitest'
-import { silentLog } from '../../../src/engine/log.ts'
+import { silentLog } from '../../../src/engine/basics/log.ts'
 import { notifySystemd } from '../../../src/app/daemon/systemd.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 

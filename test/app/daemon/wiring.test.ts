@@ -2,7 +2,7 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { readConfiguration } from '../../../src/app/daemon/configuration/configuration.ts'
 import { createDaemonNode } from '../../../src/app/daemon/wiring.ts'
-import { silentLog } from '../../../src/engine/log.ts'
+import { silentLog } from '../../../src/engine/basics/log.ts'
 
 test('a daemon without a key file causes no process warning', () => {
   const emitWarning = vi.spyOn(process, 'emitWarning')

@@ -1,6 +1,6 @@
 /** Tests a branch whose connection has stopped working, although a new one would work at once. */
 import { describe, expect, test, vi } from 'vitest'
-import { sleep } from '../../../src/engine/clock.ts'
+import { sleep } from '../../../src/engine/basics/clock.ts'
 import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
 
 const seeds = [1, 2, 3, 4, 5, 6]

@@ -1,10 +1,10 @@
 /** Tests connections that only partly work or that deliver their messages late. */
 import type { Topology } from '@libp2p/interface'
 import { describe, expect, test, vi } from 'vitest'
-import { systemClock } from '../../../src/engine/clock.ts'
-import { silentLog } from '../../../src/engine/log.ts'
+import { systemClock } from '../../../src/engine/basics/clock.ts'
+import { silentLog } from '../../../src/engine/basics/log.ts'
 import { GossipStreams } from '../../../src/engine/network/workarounds/gossip-streams.ts'
-import { Telemetry } from '../../../src/engine/telemetry.ts'
+import { Telemetry } from '../../../src/engine/basics/telemetry.ts'
 import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
 
 describe('a connection on which gossip stops while syncs work', () => {

@@ -1,7 +1,7 @@
 /** Tests that an address from outside is used only if it can be dialled. */
 import { createNode, type NodeOptions } from 'lampfield'
 import { describe, expect, test } from 'vitest'
-import { silentLog } from '../../../src/engine/log.ts'
+import { silentLog } from '../../../src/engine/basics/log.ts'
 import { Libp2pNetwork } from '../../../src/engine/network/libp2p-network.ts'
 import { ObservedHosts } from '../../../src/engine/network/observed-hosts.ts'
 import { resolveDnsAddress } from '../../../src/engine/network/resolver.ts'

@@ -5,13 +5,13 @@ import { setImmediate } from 'node:timers/promises'
 import { gossipsub } from '@chainsafe/libp2p-gossipsub'
 import type { Stream } from '@libp2p/interface'
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest'
-import { systemClock } from '../../../src/engine/clock.ts'
-import { silentLog } from '../../../src/engine/log.ts'
+import { systemClock } from '../../../src/engine/basics/clock.ts'
+import { silentLog } from '../../../src/engine/basics/log.ts'
 import { createIdentity } from '../../../src/engine/network/identity.ts'
 import { createLibp2pNode, type Libp2pNode } from '../../../src/engine/network/libp2p-node.ts'
 import { limits } from '../../../src/engine/network/limits.ts'
 import { sendSyncRequest, serveSyncRequest } from '../../../src/engine/network/sync-streams.ts'
-import { Telemetry } from '../../../src/engine/telemetry.ts'
+import { Telemetry } from '../../../src/engine/basics/telemetry.ts'
 
 afterEach(() => {
   vi.restoreAllMocks()

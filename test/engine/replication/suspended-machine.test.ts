@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import type { Clock } from '../../../src/engine/clock.ts'
+import type { Clock } from '../../../src/engine/basics/clock.ts'
 import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
 
 const minuteMs = 60_000

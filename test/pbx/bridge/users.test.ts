@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from 'vitest'
 import { publishUserDevices } from '../../../src/pbx/bridge/state/user-devices.ts'
-import { silentLog } from '../../../src/engine/log.ts'
+import { silentLog } from '../../../src/engine/basics/log.ts'
 import type { DeviceState } from '../../../src/index.ts'
 import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
 import { waitUntilAllAlive } from '../../support/virtual-wait.ts'

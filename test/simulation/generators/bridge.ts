@@ -12,8 +12,8 @@
  * Usage: `npm run simulate -- bridge [histories] [first seed] [--verbose] [--hash] [--trace]`
  */
 import assert from 'node:assert/strict'
-import { every } from '../../../src/engine/clock.ts'
-import type { Node } from '../../../src/engine/node.ts'
+import { every } from '../../../src/engine/basics/clock.ts'
+import type { Node } from '../../../src/engine/node/node.ts'
 import type { DeviceState } from '../../../src/pbx/states/device-state.ts'
 import type { MailboxCounts } from '../../../src/pbx/states/mailbox.ts'
 import type { Counts } from '../../support/bridge/scripted-asterisk.ts'

@@ -1,6 +1,6 @@
 /** The child process of `real-world.ts`. It runs a driver with libp2p, and takes calls over IPC. */
-import { systemClock } from '../../../src/engine/clock.ts'
-import { silentLog } from '../../../src/engine/log.ts'
+import { systemClock } from '../../../src/engine/basics/clock.ts'
+import { silentLog } from '../../../src/engine/basics/log.ts'
 import { createIdentity } from '../../../src/engine/network/identity.ts'
 import { Libp2pNetwork } from '../../../src/engine/network/libp2p-network.ts'
 import '../save-compile-cache.ts'

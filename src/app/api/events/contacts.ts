@@ -2,8 +2,8 @@
  * Records when this node was in contact with each server. Of the writes that a server makes while it
  * is out of contact, this node later receives only the last one for each key.
  */
-import type { Node } from '../../../engine/node.ts'
-import type { MemberEvent } from '../../../engine/views.ts'
+import type { Node } from '../../../engine/node/node.ts'
+import type { MemberEvent } from '../../../engine/model/views.ts'
 
 /** The most outages that are remembered, which is enough for five partitions of a large cluster. */
 const maxOutages = 1000

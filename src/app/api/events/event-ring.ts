@@ -3,7 +3,7 @@
  * changes and alarms), addressed by sequence number. Each field is stored in its own array, because
  * one object per event would give the garbage collector far more to copy and trace.
  */
-import type { NodeEvents } from '../../../engine/views.ts'
+import type { NodeEvents } from '../../../engine/model/views.ts'
 import type { EventType } from '../schemas.ts'
 
 /**

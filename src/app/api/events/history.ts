@@ -4,11 +4,11 @@
  * no queue of its own. The history also lets an administrator find out why a lamp showed a certain
  * state earlier.
  */
-import { onAbort } from '../../../engine/abort.ts'
-import type { Clock } from '../../../engine/clock.ts'
-import type { NodeEvent } from '../../../engine/event-target.ts'
-import type { Node } from '../../../engine/node.ts'
-import type { MemberStatus, NodeEvents } from '../../../engine/views.ts'
+import { onAbort } from '../../../engine/basics/abort.ts'
+import type { Clock } from '../../../engine/basics/clock.ts'
+import type { NodeEvent } from '../../../engine/node/event-target.ts'
+import type { Node } from '../../../engine/node/node.ts'
+import type { MemberStatus, NodeEvents } from '../../../engine/model/views.ts'
 import { isSubscribed } from '../inspection/read-entries.ts'
 import { Contacts, type Outage } from './contacts.ts'
 import {

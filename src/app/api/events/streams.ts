@@ -4,8 +4,8 @@
  */
 import type { ServerResponse } from 'node:http'
 import { Readable } from 'node:stream'
-import { sleep, type Clock } from '../../../engine/clock.ts'
-import type { Node } from '../../../engine/node.ts'
+import { sleep, type Clock } from '../../../engine/basics/clock.ts'
+import type { Node } from '../../../engine/node/node.ts'
 import { LampfieldError } from '../../../engine/model/error.ts'
 import { createGlobMatcher } from '../../../engine/model/name.ts'
 import type { RecordedEvent } from './event-ring.ts'

@@ -3,7 +3,7 @@
  * own connections, so each daemon publishes a list of its connections in its member metadata, which
  * all other servers receive.
  */
-import type { MemberView } from '../../../engine/views.ts'
+import type { MemberView } from '../../../engine/model/views.ts'
 
 /**
  * Largest cluster for which the web UI draws a map of the connections between servers, since a

@@ -1,6 +1,6 @@
 /** Reads the entries of a channel without blocking the node, however many there are. */
-import type { Node } from '../../../engine/node.ts'
-import type { EntryView } from '../../../engine/views.ts'
+import type { Node } from '../../../engine/node/node.ts'
+import type { EntryView } from '../../../engine/model/views.ts'
 import { itemsPerTurn, pauseIfMany } from './turns.ts'
 
 /** Collects the result of `Node.entries`, and lets other work run between batches. */

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { FastifyInstance } from 'fastify'
 import { collectDefaultMetrics, Counter, Gauge, Registry } from 'prom-client'
-import type { MemberView } from '../../../engine/views.ts'
+import type { MemberView } from '../../../engine/model/views.ts'
 import { DelayHistogram } from './delay-histogram.ts'
 import type { RouteDependencies } from '../routes/route.ts'
 

@@ -2,7 +2,7 @@
  * Read-only HTTP routes that work for any channel: `/channels`, `/entries`, `/explain` and
  * `/history`.
  */
-import type { Node } from '../../../engine/node.ts'
+import type { Node } from '../../../engine/node/node.ts'
 import { findBuiltInChannel } from '../../../pbx/states/built-in-channels.ts'
 import { findLeftoverStateWarnings } from '../inspection/leftovers.ts'
 import { findDuplicatePhonesWarning } from '../inspection/duplicate-phones.ts'

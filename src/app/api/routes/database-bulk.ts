@@ -3,9 +3,9 @@
  * deleting a family. Each operation validates all of its input first, and then writes in batches.
  */
 import { setImmediate } from 'node:timers/promises'
-import type { Node } from '../../../engine/node.ts'
+import type { Node } from '../../../engine/node/node.ts'
 import { fullRatio } from '../../../engine/replication/entry-limit.ts'
-import { throwIfAborted } from '../../../engine/waiting.ts'
+import { throwIfAborted } from '../../../engine/basics/waiting.ts'
 import { databaseChannel } from '../../../pbx/states/channels.ts'
 import { databaseKeyErrorMessage, databaseValueErrorMessage } from '../../../pbx/states/database.ts'
 import { maxNameBytes, nameErrorMessage } from '../../../engine/model/name.ts'

@@ -4,7 +4,7 @@
  * values.
  */
 import { PassThrough, type Readable } from 'node:stream'
-import type { Node } from '../../../engine/node.ts'
+import type { Node } from '../../../engine/node/node.ts'
 import { anObject } from '../../../engine/model/arguments.ts'
 import { maxTtlDays, maxTtlMs } from '../../../engine/model/crdt/version.ts'
 import { invalidArgument, type LampfieldError } from '../../../engine/model/error.ts'

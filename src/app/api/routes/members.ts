@@ -3,8 +3,8 @@
  * decommissioned one, `/check` compares their states with this node's, and `/roundTrips` measures
  * how long they take to acknowledge a change.
  */
-import type { Node } from '../../../engine/node.ts'
-import { SharedTask } from '../../../engine/waiting.ts'
+import type { Node } from '../../../engine/node/node.ts'
+import { SharedTask } from '../../../engine/basics/waiting.ts'
 import {
   isLibraryConditionKind,
   formatConditions,

@@ -11,8 +11,8 @@ import type {
   RouteShorthandOptions,
 } from 'fastify'
 import { Type } from 'typebox'
-import type { LogLevel } from '../../../engine/log.ts'
-import type { Node } from '../../../engine/node.ts'
+import type { LogLevel } from '../../../engine/basics/log.ts'
+import type { Node } from '../../../engine/node/node.ts'
 import { findBuiltInChannel } from '../../../pbx/states/built-in-channels.ts'
 import type { Hint } from '../../../pbx/states/hint.ts'
 import type { EventHistory } from '../events/history.ts'

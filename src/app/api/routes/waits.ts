@@ -4,7 +4,7 @@
  * would be silently incomplete.
  */
 import type { FastifyReply } from 'fastify'
-import type { Node } from '../../../engine/node.ts'
+import type { Node } from '../../../engine/node/node.ts'
 import { LampfieldError } from '../../../engine/model/error.ts'
 
 /**

@@ -2,7 +2,7 @@
  * The `/where` routes. Asterisk's dialplan uses them to find the servers on which a phone is
  * reachable.
  */
-import type { Node } from '../../../engine/node.ts'
+import type { Node } from '../../../engine/node/node.ts'
 import type { DeviceState } from '../../../pbx/states/device-state.ts'
 import { resolveKey, type Handlers, type RouteDependencies } from './route.ts'
 import { trunkEndpointOf } from '../inspection/duplicate-phones.ts'

@@ -27,7 +27,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
-import { isBug } from '../../../engine/telemetry.ts'
+import { isBug } from '../../../engine/basics/telemetry.ts'
 
 /**
  * A file's bytes as a Latin-1 string (one character per byte), which preserves whatever encoding

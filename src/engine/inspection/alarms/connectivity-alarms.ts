@@ -8,7 +8,7 @@ import type { Wording } from '../../model/wording.ts'
 import type { IsolationCause } from '../../membership/connectivity/diagnosis.ts'
 import { formatMember } from '../../membership/member.ts'
 import { formatPeerAddress, portOf } from '../../network/address.ts'
-import type { Alarm } from '../../views.ts'
+import type { Alarm } from '../../model/views.ts'
 import type { InspectedNode } from '../inspected.ts'
 
 export type AlarmSymptom = Symptom & Omit<Alarm, 'sentence'>

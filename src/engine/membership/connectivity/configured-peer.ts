@@ -1,8 +1,8 @@
 /** Resolves the host names in the `peers` option, and looks them up again from time to time. */
-import type { Clock } from '../../clock.ts'
+import type { Clock } from '../../basics/clock.ts'
 import { isDnsAddress } from '../../network/address.ts'
 import type { Network } from '../../network/network.ts'
-import type { Telemetry } from '../../telemetry.ts'
+import type { Telemetry } from '../../basics/telemetry.ts'
 
 /**
  * Interval between lookups of a name. The fast interval applies while this node has no connections,

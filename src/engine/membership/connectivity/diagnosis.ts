@@ -3,7 +3,7 @@
  * likely reasons why this node has no live peers, and finds the members whose connections keep
  * closing before a sync completes.
  */
-import type { Clock } from '../../clock.ts'
+import type { Clock } from '../../basics/clock.ts'
 import { sortRemoteFirst, hostOf, isLoopback } from '../../network/address.ts'
 import type { Network, ConnectFailure } from '../../network/network.ts'
 import type { Member } from '../member.ts'

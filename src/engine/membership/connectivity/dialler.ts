@@ -2,11 +2,11 @@
  * Opens this node's connections, by carrying out the steps that `nextStepOf` chooses for each seed.
  * It keeps the probes within their budget, and avoids dials that would duplicate a connection.
  */
-import { DeadlineTimer } from '../../clock.ts'
-import type { EventSink } from '../../event-queue.ts'
+import { DeadlineTimer } from '../../basics/clock.ts'
+import type { EventSink } from '../../basics/event-queue.ts'
 import { limits } from '../../network/limits.ts'
 import type { Network } from '../../network/network.ts'
-import type { Telemetry } from '../../telemetry.ts'
+import type { Telemetry } from '../../basics/telemetry.ts'
 import type { MembershipEvent } from '../events.ts'
 import type { FailureDetector } from '../liveness/failure-detector.ts'
 import { isLive, type HealthStatus } from '../liveness/health.ts'

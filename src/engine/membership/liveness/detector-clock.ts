@@ -3,7 +3,7 @@
  * cannot receive heartbeats, and must not blame its peers for the silence. This clock therefore
  * follows the machine's monotonic clock, but pauses during a stall.
  */
-import { DeadlineTimer, type Clock } from '../../clock.ts'
+import { DeadlineTimer, type Clock } from '../../basics/clock.ts'
 
 /**
  * If the timer is more than this late, the process is assumed to be stalled, and this clock pauses

@@ -6,7 +6,7 @@
  * A _window update_ is yamux's flow-control frame, which lets the peer send more bytes on a stream.
  */
 import type { MessageStream, StreamMuxerFactory } from '@libp2p/interface'
-import { isBug } from '../../telemetry.ts'
+import { isBug } from '../../basics/telemetry.ts'
 import { decorate } from './decorate.ts'
 
 /**

@@ -9,7 +9,7 @@
  */
 import type { GossipSubComponents } from '@chainsafe/libp2p-gossipsub'
 import type { Connection, PeerId, Stream, Topology } from '@libp2p/interface'
-import type { Telemetry } from '../../telemetry.ts'
+import type { Telemetry } from '../../basics/telemetry.ts'
 import { decorate } from './decorate.ts'
 import { limits } from '../limits.ts'
 

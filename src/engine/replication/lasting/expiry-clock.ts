@@ -11,7 +11,7 @@
  * on the monotonic clock. That deadline is never earlier than the true expiry.
  */
 import type { Expiry } from '../../model/crdt/version.ts'
-import type { Clock } from '../../clock.ts'
+import type { Clock } from '../../basics/clock.ts'
 import { isSynced } from '../../membership/member.ts'
 import type { Memberlist } from '../../membership/memberlist.ts'
 

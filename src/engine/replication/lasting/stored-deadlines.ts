@@ -7,7 +7,7 @@
  * never early, whatever the wall clock says.
  */
 import type { Expiry, ValueVersion } from '../../model/crdt/version.ts'
-import type { Clock } from '../../clock.ts'
+import type { Clock } from '../../basics/clock.ts'
 import { channelKeyIdOf, type ChannelKey } from '../../feed/segment.ts'
 import type { NodeStore, PersistedDeadline } from '../../storage/node-store.ts'
 

@@ -6,7 +6,7 @@
  * may never have met the missing server. The others then tell it through their descriptions. They
  * do not do so otherwise, because each update of a feed adds to the work of healing a partition.
  */
-import type { Clock } from '../../clock.ts'
+import type { Clock } from '../../basics/clock.ts'
 import type { KnownServers } from '../../membership/known-servers.ts'
 import type { Memberlist } from '../../membership/memberlist.ts'
 

@@ -12,8 +12,8 @@
  * - A far member that is not a neighbour cannot be asked, so this node waits as long as a slow link
  *   would need.
  */
-import { allSettledOrAborted } from '../../abort.ts'
-import { sleep, type Clock } from '../../clock.ts'
+import { allSettledOrAborted } from '../../basics/abort.ts'
+import { sleep, type Clock } from '../../basics/clock.ts'
 import type { FailureDetector } from '../../membership/liveness/failure-detector.ts'
 import type { Member } from '../../membership/member.ts'
 import type { Memberlist } from '../../membership/memberlist.ts'

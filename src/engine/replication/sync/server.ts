@@ -6,8 +6,8 @@
  * 3. The updates that the requester lacks from the feeds of this node and of other live members.
  */
 import type { ClusterState } from '../../model/cluster-state.ts'
-import type { Clock } from '../../clock.ts'
-import type { EventSink } from '../../event-queue.ts'
+import type { Clock } from '../../basics/clock.ts'
+import type { EventSink } from '../../basics/event-queue.ts'
 import { compress } from '../../feed/codec.ts'
 import { PassedOn, SyncRequest, SyncResponse, type JoinStage } from '../../feed/messages.ts'
 import { isLive } from '../../membership/liveness/health.ts'

@@ -4,10 +4,10 @@
  * `UserKeyReconciler` for user features such as call forwarding. They share one request queue and
  * one polling timer.
  */
-import type { Cancel } from '../../../engine/abort.ts'
-import { every, type Clock } from '../../../engine/clock.ts'
-import type { Log } from '../../../engine/log.ts'
-import type { Node } from '../../../engine/node.ts'
+import type { Cancel } from '../../../engine/basics/abort.ts'
+import { every, type Clock } from '../../../engine/basics/clock.ts'
+import type { Log } from '../../../engine/basics/log.ts'
+import type { Node } from '../../../engine/node/node.ts'
 import { findFeaturesByName } from '../../states/user-features.ts'
 import type { Link } from '../link/link.ts'
 import type { ProblemTracker } from '../problems.ts'

@@ -5,7 +5,7 @@
  * called the reply.
  */
 import { randomUUID } from 'node:crypto'
-import type { Cancel } from '../../../engine/abort.ts'
+import type { Cancel } from '../../../engine/basics/abort.ts'
 import { formatAddress, type AsteriskSettings } from '../settings.ts'
 import { createAuthorizationHeader } from '../sip/digest.ts'
 import { challengeOf, isSuccess, type SipHeaders, type SipRequest } from '../sip/message.ts'

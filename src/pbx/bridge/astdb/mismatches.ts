@@ -3,8 +3,8 @@
  * with exponential backoff. A mismatch that persists is reported as a problem, unless it is
  * harmless.
  */
-import type { Cancel } from '../../../engine/abort.ts'
-import type { Clock } from '../../../engine/clock.ts'
+import type { Cancel } from '../../../engine/basics/abort.ts'
+import type { Clock } from '../../../engine/basics/clock.ts'
 import type { Problem, ProblemTracker } from '../problems.ts'
 
 /**

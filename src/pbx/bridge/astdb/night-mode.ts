@@ -3,7 +3,7 @@
  * switch's lamp, but FreePBX routes calls by an AstDB key. This module therefore writes the mode
  * that the lamp shows to that key. The node never reads the key back.
  */
-import type { Log } from '../../../engine/log.ts'
+import type { Log } from '../../../engine/basics/log.ts'
 import type { DeviceState } from '../../states/device-state.ts'
 import type { AsteriskSettings } from '../settings.ts'
 import type { DialplanClient } from './dialplan-client.ts'

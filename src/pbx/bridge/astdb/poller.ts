@@ -3,7 +3,7 @@
  * keys, because Asterisk reports only changes to a feature's lamp, not to its key. One request
  * reads the keys of many users, because Asterisk logs every dialplan step that a request runs.
  */
-import type { Cancel } from '../../../engine/abort.ts'
+import type { Cancel } from '../../../engine/basics/abort.ts'
 import { featureKeyOf } from '../../states/user-features.ts'
 import type { DialplanClient } from './dialplan-client.ts'
 import { maxUsersPerRead } from './dialplan.ts'

@@ -7,8 +7,8 @@
  * idle ── a request is queued ──► busy ── it completes, or times out and is requeued ──► idle
  * ```
  */
-import type { Cancel } from '../../../engine/abort.ts'
-import type { Clock } from '../../../engine/clock.ts'
+import type { Cancel } from '../../../engine/basics/abort.ts'
+import type { Clock } from '../../../engine/basics/clock.ts'
 import type { Link } from '../link/link.ts'
 
 const requestTimeoutMs = 5000

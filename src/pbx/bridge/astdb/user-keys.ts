@@ -10,8 +10,8 @@
  * A lamp and its key can change in either order, and either can change without the other. When they
  * disagree the key wins, because the key decides how calls are routed.
  */
-import type { Clock } from '../../../engine/clock.ts'
-import type { Log } from '../../../engine/log.ts'
+import type { Clock } from '../../../engine/basics/clock.ts'
+import type { Log } from '../../../engine/basics/log.ts'
 import { isCallTargetKey, type UserFeature } from '../../states/user-features.ts'
 import type { Link } from '../link/link.ts'
 import type { Problem, ProblemTracker } from '../problems.ts'

@@ -3,7 +3,7 @@
  * request to its handler. It also owns two links (see `link.ts`), one for device states and one for
  * mailboxes.
  */
-import type { Clock } from '../../../engine/clock.ts'
+import type { Clock } from '../../../engine/basics/clock.ts'
 import { refusalAdvice, setupRemedy, withSetupRemedy, type Problem } from '../problems.ts'
 import type { Reconciler } from '../reconciler/reconciler.ts'
 import { formatAddress, type AsteriskSettings } from '../settings.ts'

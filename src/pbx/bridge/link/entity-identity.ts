@@ -2,9 +2,9 @@
  * Makes a node adopt the entity ID of its Asterisk, or reports a conflict if the user has
  * configured a different ID for the node.
  */
-import type { Log } from '../../../engine/log.ts'
+import type { Log } from '../../../engine/basics/log.ts'
 import { dockerMacAddresses } from '../../../engine/network/identity.ts'
-import type { Node } from '../../../engine/node.ts'
+import type { Node } from '../../../engine/node/node.ts'
 import type { EntityId } from '../../../engine/model/entity-id.ts'
 import type { ProblemTracker } from '../problems.ts'
 import type { BridgeStore } from '../storage/store.ts'

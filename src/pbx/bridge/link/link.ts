@@ -14,9 +14,9 @@
  * any state ── silence ──► absent          any state ── an error response ──► refused
  * ```
  */
-import type { Cancel } from '../../../engine/abort.ts'
-import type { Clock } from '../../../engine/clock.ts'
-import type { Log } from '../../../engine/log.ts'
+import type { Cancel } from '../../../engine/basics/abort.ts'
+import type { Clock } from '../../../engine/basics/clock.ts'
+import type { Log } from '../../../engine/basics/log.ts'
 import { nameErrorMessage } from '../../../engine/model/name.ts'
 import type { Reconciler, ResendOptions } from '../reconciler/reconciler.ts'
 import { logReport, type Report } from '../reconciler/report.ts'

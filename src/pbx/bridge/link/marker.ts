@@ -5,7 +5,7 @@
  * already queued. This file builds and recognises markers, and decides when one is lost.
  */
 import { randomInt } from 'node:crypto'
-import type { Clock } from '../../../engine/clock.ts'
+import type { Clock } from '../../../engine/basics/clock.ts'
 import type { EntityId } from '../../../engine/model/entity-id.ts'
 import { unreportedEntityId, type EventPackage, type StateMessage } from './state-message.ts'
 

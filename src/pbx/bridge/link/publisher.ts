@@ -3,8 +3,8 @@
  * states of one device or mailbox are delivered in order, but if the queue grows long, a new state
  * replaces the older ones that are still waiting.
  */
-import type { Cancel } from '../../../engine/abort.ts'
-import type { Clock } from '../../../engine/clock.ts'
+import type { Cancel } from '../../../engine/basics/abort.ts'
+import type { Clock } from '../../../engine/basics/clock.ts'
 import { isSuccess } from '../sip/message.ts'
 import { Publication, type PublicationOptions } from '../sip/publication.ts'
 import type { StateMessage } from './state-message.ts'

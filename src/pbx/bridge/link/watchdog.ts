@@ -4,10 +4,10 @@
  * Asterisk for all states again, and raises an alarm if Asterisk still reports no device. See
  * `link.ts` for the links to Asterisk.
  */
-import type { Cancel } from '../../../engine/abort.ts'
-import { every, type Clock } from '../../../engine/clock.ts'
-import type { Log } from '../../../engine/log.ts'
-import type { Node } from '../../../engine/node.ts'
+import type { Cancel } from '../../../engine/basics/abort.ts'
+import { every, type Clock } from '../../../engine/basics/clock.ts'
+import type { Log } from '../../../engine/basics/log.ts'
+import type { Node } from '../../../engine/node/node.ts'
 import type { ProblemTracker } from '../problems.ts'
 import { formatAddress } from '../settings.ts'
 import type { SipSocket } from '../sip/socket.ts'

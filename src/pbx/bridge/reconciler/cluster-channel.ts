@@ -3,10 +3,10 @@
  * publish Asterisk's changes. If the node is not configured to subscribe or publish to that
  * channel, the affected reads return nothing instead of throwing.
  */
-import type { Log } from '../../../engine/log.ts'
-import type { SetOptions } from '../../../engine/node-arguments.ts'
-import type { Node } from '../../../engine/node.ts'
-import type { EntryView } from '../../../engine/views.ts'
+import type { Log } from '../../../engine/basics/log.ts'
+import type { SetOptions } from '../../../engine/node/node-arguments.ts'
+import type { Node } from '../../../engine/node/node.ts'
+import type { EntryView } from '../../../engine/model/views.ts'
 import type { ChannelRole, ValueOf } from '../../../engine/model/channel.ts'
 import type { BuiltInValues } from '../../states/channels.ts'
 import type { EntityId } from '../../../engine/model/entity-id.ts'

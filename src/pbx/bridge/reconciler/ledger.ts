@@ -4,7 +4,7 @@
  * Asterisk has not acknowledged, and may still echo (see `report.ts`). The records are persisted in
  * a journal, so they survive a restart of the node, unless `isPersistent` excludes the key.
  */
-import type { Log } from '../../../engine/log.ts'
+import type { Log } from '../../../engine/basics/log.ts'
 import type { Journal } from '../storage/journal.ts'
 
 export interface KeyRecord<Value extends string = string> {

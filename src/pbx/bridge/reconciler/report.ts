@@ -5,7 +5,7 @@
  * or when. The classification follows the rows of the table "What a report means" in
  * `src/pbx/bridge/README.md`.
  */
-import type { Log } from '../../../engine/log.ts'
+import type { Log } from '../../../engine/basics/log.ts'
 import type { KeyRecord } from './ledger.ts'
 
 /** Asterisk's report of the value that it has for one key. */

@@ -4,8 +4,8 @@
  * down, and cancels the request.
  */
 import { randomUUID } from 'node:crypto'
-import type { Cancel } from '../../../engine/abort.ts'
-import type { Clock } from '../../../engine/clock.ts'
+import type { Cancel } from '../../../engine/basics/abort.ts'
+import type { Clock } from '../../../engine/basics/clock.ts'
 import { formatAddress, type Address } from '../settings.ts'
 import { formatSip, headerOf, type SipRequest, type SipResponse } from './message.ts'
 

@@ -5,10 +5,10 @@
  */
 import { lookup } from 'node:dns/promises'
 import { BlockList, isIP } from 'node:net'
-import type { Cancel } from '../../../engine/abort.ts'
-import type { Clock } from '../../../engine/clock.ts'
+import type { Cancel } from '../../../engine/basics/abort.ts'
+import type { Clock } from '../../../engine/basics/clock.ts'
 import { readInterfaceTable } from '../../../engine/network/interfaces.ts'
-import type { Node } from '../../../engine/node.ts'
+import type { Node } from '../../../engine/node/node.ts'
 import type { Udp, UdpSocket } from './udp.ts'
 
 /**

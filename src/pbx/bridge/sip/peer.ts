@@ -8,7 +8,7 @@
  *
  * An Asterisk on another machine can be behind NAT, so only its IP address is compared.
  */
-import type { Clock } from '../../../engine/clock.ts'
+import type { Clock } from '../../../engine/basics/clock.ts'
 import type { Address } from '../settings.ts'
 import type { LocalSockets } from './local-sockets.ts'
 import type { Udp } from './udp.ts'

@@ -4,7 +4,7 @@
  * response carries a new entity tag (SIP-ETag) that the next request must present.
  */
 import { randomUUID } from 'node:crypto'
-import type { Cancel } from '../../../engine/abort.ts'
+import type { Cancel } from '../../../engine/basics/abort.ts'
 import type { Credentials } from '../settings.ts'
 import { createAuthorizationHeader, isNonceStale } from './digest.ts'
 import {

@@ -1,8 +1,8 @@
 /** The UDP socket over which the node exchanges SIP requests and responses with Asterisk. */
-import type { Cancel } from '../../../engine/abort.ts'
-import { every } from '../../../engine/clock.ts'
-import type { Log } from '../../../engine/log.ts'
-import type { Node } from '../../../engine/node.ts'
+import type { Cancel } from '../../../engine/basics/abort.ts'
+import { every } from '../../../engine/basics/clock.ts'
+import type { Log } from '../../../engine/basics/log.ts'
+import type { Node } from '../../../engine/node/node.ts'
 import { LampfieldError } from '../../../engine/model/error.ts'
 import { formatAddress, type Address } from '../settings.ts'
 import { ClientTransactions } from './client-transactions.ts'

@@ -2,7 +2,7 @@
  * What the classes that synchronise device states have in common: their dependencies, the filter
  * that selects the devices to replicate, and the function that sends a state to Asterisk.
  */
-import type { Node } from '../../../engine/node.ts'
+import type { Node } from '../../../engine/node/node.ts'
 import type { DeviceState } from '../../states/device-state.ts'
 import type { EntityIdentity } from '../link/entity-identity.ts'
 import type { Link } from '../link/link.ts'

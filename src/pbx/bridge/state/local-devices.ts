@@ -5,7 +5,7 @@
  * be mistaken for a change. See `reconciler/report.ts` for echoes, and `link/marker.ts` for
  * markers.
  */
-import type { Log } from '../../../engine/log.ts'
+import type { Log } from '../../../engine/basics/log.ts'
 import type { DeviceState } from '../../states/device-state.ts'
 import type { NightMode } from '../astdb/night-mode.ts'
 import { decideAction, seedTime, type Action } from '../reconciler/action.ts'

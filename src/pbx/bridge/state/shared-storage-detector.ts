@@ -6,7 +6,7 @@
  *   server and then deleted on this one.
  * - For several mailboxes at once, it is just the effect of `voicemail reload`.
  */
-import type { Clock } from '../../../engine/clock.ts'
+import type { Clock } from '../../../engine/basics/clock.ts'
 import type { Report } from '../reconciler/report.ts'
 
 /**

@@ -2,7 +2,7 @@
  * A JSON file that passes data from one daemon process to the next across a planned restart. The
  * data is optional, so failures are only logged and never prevent a stop or a start.
  */
-import type { Log } from '../../../engine/log.ts'
+import type { Log } from '../../../engine/basics/log.ts'
 import { isSystemError, systemFiles, type Files } from './files.ts'
 
 export interface RestartFileOptions {

@@ -2,8 +2,8 @@
  * Saves the local Asterisk's device states across a planned restart of the node, because Asterisk
  * can take several seconds to report them again.
  */
-import type { Clock } from '../../../engine/clock.ts'
-import type { Log } from '../../../engine/log.ts'
+import type { Clock } from '../../../engine/basics/clock.ts'
+import type { Log } from '../../../engine/basics/log.ts'
 import type { DeviceState } from '../../states/device-state.ts'
 import type { Files } from './files.ts'
 import { RestartFile } from './restart-file.ts'

@@ -2,8 +2,8 @@
  * The set of files in which a node persists what it knows about its Asterisk, such as the states
  * that it has sent to Asterisk and the values that Asterisk last reported.
  */
-import type { Clock } from '../../../engine/clock.ts'
-import type { Log } from '../../../engine/log.ts'
+import type { Clock } from '../../../engine/basics/clock.ts'
+import type { Log } from '../../../engine/basics/log.ts'
 import type { ProblemTracker } from '../problems.ts'
 import { isSystemError, type Files } from './files.ts'
 import { Journal } from './journal.ts'

@@ -3,7 +3,7 @@
  * forwarding, so that syncs alone must converge. Run them with `npm run simulate -- --topologies`.
  */
 import type { VirtualLine } from 'lampfield/testing'
-import { every } from '../../../../src/engine/clock.ts'
+import { every } from '../../../../src/engine/basics/clock.ts'
 import { FarRelayLimit } from '../../oracle/far-relays.ts'
 import { RandomHistory, type Violation } from '../random-history.ts'
 import { hasDisk, type HistoryOptions } from '../settings.ts'

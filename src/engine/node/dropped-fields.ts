@@ -6,9 +6,9 @@
  * newer fields of each value that it updates.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { schemaOf, type AnyChannel, type StandardSchema } from './model/channel.ts'
-import { invalidArgument } from './model/error.ts'
-import { deepCopy } from './model/value.ts'
+import { schemaOf, type AnyChannel, type StandardSchema } from '../model/channel.ts'
+import { invalidArgument } from '../model/error.ts'
+import { deepCopy } from '../model/value.ts'
 
 /** An object or an array. */
 type Fields = Record<string, unknown>

@@ -1,8 +1,8 @@
 /** Finds the channel that an application names, and checks that the node may use it in that way. */
-import { assertArgumentType } from './model/arguments.ts'
-import { aChannel, type AnyChannel, type ChannelReference } from './model/channel.ts'
-import { LampfieldError } from './model/error.ts'
-import type { ConfiguredChannel, Settings } from './options.ts'
+import { assertArgumentType } from '../model/arguments.ts'
+import { aChannel, type AnyChannel, type ChannelReference } from '../model/channel.ts'
+import { LampfieldError } from '../model/error.ts'
+import type { ConfiguredChannel, Settings } from '../options.ts'
 
 type ChannelSettings = Pick<Settings, 'channels'>
 

@@ -6,7 +6,7 @@
  * - An error aborts only the event or job that threw it, and is reported once.
  * - Nothing runs after `stop`: paused jobs are abandoned, and new events and jobs are dropped.
  */
-import { LampfieldError } from './model/error.ts'
+import { LampfieldError } from '../model/error.ts'
 import type { Cancel } from './abort.ts'
 import type { Clock } from './clock.ts'
 

@@ -1,7 +1,7 @@
 /** Types of the plain data that a node's methods return and its events carry. */
-import type { ChannelRole, SummaryOf, ValueOf } from './model/channel.ts'
-import type { Condition, LibraryConditionKind } from './model/condition.ts'
-import type { EntityId } from './model/entity-id.ts'
+import type { ChannelRole, SummaryOf, ValueOf } from './channel.ts'
+import type { Condition, LibraryConditionKind } from './condition.ts'
+import type { EntityId } from './entity-id.ts'
 
 /**
  * The status of a member as seen by this node, whose own status is `self`. The entries of a

@@ -11,17 +11,17 @@ import {
   assertArgumentType,
   warnOnce,
   type OptionTypes,
-} from './model/arguments.ts'
+} from '../model/arguments.ts'
 import {
   aChannel,
   keyErrorMessage,
   requireReducer,
   type AnyChannel,
   type ChannelReference,
-} from './model/channel.ts'
-import { maxTtlDays, maxTtlMs } from './model/crdt/version.ts'
-import { invalidArgument } from './model/error.ts'
-import { createGlobMatcher } from './model/name.ts'
+} from '../model/channel.ts'
+import { maxTtlDays, maxTtlMs } from '../model/crdt/version.ts'
+import { invalidArgument } from '../model/error.ts'
+import { createGlobMatcher } from '../model/name.ts'
 
 /** Options for methods that may wait for a long time. */
 export interface WaitOptions {
