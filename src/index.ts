@@ -42,7 +42,7 @@ export type {
   ValueOf,
 } from './engine/model/channel.ts'
 export type { Condition, Severity } from './engine/model/condition.ts'
-export type { ConditionKind } from './app/user-io/conditions.ts'
+export type { ConditionKind } from './pbx/states/conditions.ts'
 export { deviceStates, type DeviceState } from './pbx/states/device-state.ts'
 export type { EntityId } from './engine/model/entity-id.ts'
 export { LampfieldError, type ErrorCode } from './engine/model/error.ts'

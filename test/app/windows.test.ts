@@ -162,7 +162,10 @@ describe('on Windows, a node', () => {
     await served.server.start({ host: '127.0.0.1', port: 0, tokenFile: 'missing' })
 
     await expect
-      .poll(() => served.node.monitor.conditions().find(({ kind }) => kind === 'http')?.remedy)
+      .poll(
+        () =>
+          served.node.internals.monitor.conditions().find(({ kind }) => kind === 'http')?.remedy,
+      )
       .toContain('start the node again')
   })
 })

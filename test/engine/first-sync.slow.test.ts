@@ -147,6 +147,6 @@ describe('invariant 19: a new node', () => {
     cluster.hub.resume('server1')
 
     await cluster.waitFor(() => added.node.hasJoined(), 4000)
-    expect(added.node.readiness.completeness).toBe('complete')
+    expect(added.node.internals.readiness.completeness).toBe('complete')
   })
 })

@@ -143,7 +143,7 @@ describe('invariant 19: servers of a branch that restart with their disks', () =
       wanLink.isOut = false
       await cluster.servers[0]!.node.set(db, 'desk/new', 'Ann')
       for (const server of branch) await server.start()
-      await cluster.waitFor(() => branch[0].node.readiness.isReadable)
+      await cluster.waitFor(() => branch[0].node.internals.readiness.isReadable)
       expect(branch[0].node.get(db, 'desk/new')).toBe('Ann')
     },
   )
@@ -168,7 +168,7 @@ describe('invariant 19: a server that restarts with its disk', () => {
     const { cluster, wanLink, branch } = await stopBranch()
     cluster.clock.after(4000, () => (wanLink.isOut = false))
     await branch.start()
-    await cluster.waitFor(() => branch.node.readiness.isReadable)
+    await cluster.waitFor(() => branch.node.internals.readiness.isReadable)
     expect(branch.node.get(db, 'site/mode')).toBe('holiday')
   })
 
@@ -182,7 +182,7 @@ describe('invariant 19: a server that restarts with its disk', () => {
     cluster.hub.partition([server.name])
     cluster.clock.after(4000, () => cluster.hub.heal())
     await server.start()
-    await cluster.waitFor(() => server.node.readiness.isReadable)
+    await cluster.waitFor(() => server.node.internals.readiness.isReadable)
     expect(server.node.get(db, 'site/mode')).toBe('holiday')
   })
 
@@ -191,7 +191,7 @@ describe('invariant 19: a server that restarts with its disk', () => {
     wanLink.isOut = false
     wanLink.delayMs = 2000
     await branch.start()
-    await cluster.waitFor(() => branch.node.readiness.isReadable, 60_000)
+    await cluster.waitFor(() => branch.node.internals.readiness.isReadable, 60_000)
     expect(branch.node.get(db, 'site/mode')).toBe('holiday')
   })
 

@@ -52,7 +52,7 @@ describe('a restart', () => {
     void a.node.set('device_state', 'PJSIP/alice', 'RINGING')
     await cluster.pass(50)
     publish.mockRestore()
-    expect(b.node.idleComponents?.memberlist.find(oldPeer)?.status).toBe('suspect')
+    expect(b.node.internals.idleComponents?.memberlist.find(oldPeer)?.status).toBe('suspect')
     await a.stop()
     await cluster.pass(10_000)
     expect(observedStates).toEqual(['INUSE', 'NOT_INUSE', undefined])
@@ -314,7 +314,7 @@ describe('a machine restored from a memory snapshot', () => {
       cluster.hub.resume(b.name)
       await cluster.pass(10_000)
       if (when === 'before') {
-        const copy = c.node.idleComponents?.memberlist.find(a.node.peer)?.feed
+        const copy = c.node.internals.idleComponents?.memberlist.find(a.node.peer)?.feed
         expect(copy?.isComplete).toBe(true)
         await restoreSnapshot()
       }

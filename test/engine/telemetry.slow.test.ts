@@ -98,7 +98,7 @@ describe('a failed sync', () => {
 describe('a bug in a background task', () => {
   test('is counted, and fails the simulation with its stack', async () => {
     const { cluster, lines, a } = await startWithLogCapture()
-    a.node.runInBackground('a task', Promise.reject(new RangeError('a bug')))
+    a.node.internals.runInBackground('a task', Promise.reject(new RangeError('a bug')))
 
     await expect(cluster.pass(100)).rejects.toThrow(/RangeError: a bug\n +at /)
     expect(lines).toContain('error internal error in a task, please report it: a bug')

@@ -95,7 +95,8 @@ export class Fingerprint {
     if (watched?.node.status !== 'running') return
 
     // The nodes of earlier releases have no `readiness`.
-    const { hasJoined, readiness }: Partial<Node> = watched.node
+    const { hasJoined, internals }: Partial<Node> = watched.node
+    const readiness = internals?.readiness
     const details = [hasJoined, readiness?.isReadable, readiness?.completeness]
     if (details.join() === watched.readiness) return
 

@@ -79,8 +79,8 @@ export class ApiServer {
     this.#history = new EventHistory(node, this.#clock)
     this.#streams = new EventStreams(node, this.#history, this.#clock)
     this.#refusedDialplans = new RefusedDialplans(this.#clock, options.dataDirectory, options.log)
-    Object.assign(node.monitorPlugins.kinds, addedConditionKinds)
-    node.monitorPlugins.rules.add(() => this.#collectSymptoms())
+    Object.assign(node.internals.monitorPlugins.kinds, addedConditionKinds)
+    node.internals.monitorPlugins.rules.add(() => this.#collectSymptoms())
   }
 
   /**
@@ -117,8 +117,9 @@ export class ApiServer {
       stats: () => ({
         ...this.node.stats(),
         ...counts?.(),
-        alarms: this.node.monitor.conditions().filter(({ severity }) => severity === 'alarm')
-          .length,
+        alarms: this.node.internals.monitor
+          .conditions()
+          .filter(({ severity }) => severity === 'alarm').length,
         event_streams: this.#streams.size,
         http_refused: this.#refusedRequestCount,
       }),

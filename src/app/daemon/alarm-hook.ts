@@ -75,7 +75,7 @@ export class AlarmHook {
       this.#queue.shift()
       this.#runNext()
     })
-    this.node.runInBackground('the hook on_alarm', finished)
+    this.node.internals.runInBackground('the hook on_alarm', finished)
   }
 
   async #runProgram({ kind, phase, server, message }: AlarmNotice): Promise<void> {

@@ -214,7 +214,7 @@ export class ChangeHook {
           this.#runPending()
         })
       this.#running.set(id, { isInitial, finished })
-      this.node.runInBackground('the hook on_change', finished)
+      this.node.internals.runInBackground('the hook on_change', finished)
     }
   }
 }

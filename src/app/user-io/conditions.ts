@@ -8,7 +8,7 @@ import {
   note,
   type ConditionDefinition,
 } from '../../engine/model/condition.ts'
-import { pbxConditionKinds, type PbxConditionKinds } from '../../pbx/states/conditions.ts'
+import { pbxConditionKinds, type DaemonConditionKind } from '../../pbx/states/conditions.ts'
 import { daemonWording } from './wording.ts'
 
 const daemonConditionKinds = {
@@ -41,23 +41,9 @@ const daemonConditionKinds = {
     remedy:
       'Disable the module, and restart Asterisk: see "Move each server" in the migration guide.',
   },
-} satisfies Readonly<Record<string, ConditionDefinition>>
-
-type DaemonConditionKinds = typeof daemonConditionKinds
-
-// Naming `PbxConditionKinds` keeps its import in the built declarations. Without it, an application
-// would not load the file that adds those kinds.
-declare module '../../engine/model/condition.ts' {
-  interface AddedConditionKinds extends PbxConditionKinds, DaemonConditionKinds {}
-}
+} satisfies Readonly<Record<DaemonConditionKind, ConditionDefinition>>
 
 /** The kinds that a node must be told about, because the engine does not define them. */
 export const addedConditionKinds = { ...pbxConditionKinds, ...daemonConditionKinds }
 
 export const conditionKinds = { ...engineConditionKindsIn(daemonWording), ...addedConditionKinds }
-
-/**
- * The kind of a health condition, such as `server-dead` or `joining`. The manual lists all kinds,
- * and future releases may add more.
- */
-export type ConditionKind = keyof typeof conditionKinds

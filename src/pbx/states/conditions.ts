@@ -1,5 +1,5 @@
 /** The kinds of condition that concern the Asterisk of a server. The bridge detects them. */
-import { alarm } from '../../engine/model/condition.ts'
+import { alarm, type Condition } from '../../engine/model/condition.ts'
 
 export const pbxConditionKinds = {
   asterisk: {
@@ -15,8 +15,24 @@ export const pbxConditionKinds = {
   ),
 }
 
-export type PbxConditionKinds = typeof pbxConditionKinds
+/** The kinds that only the daemon and its commands detect. `app/user-io/conditions.ts` defines them. */
+export type DaemonConditionKind =
+  | 'reload-failed'
+  | 'http'
+  | 'dialplan-refused'
+  | 'restart-pending'
+  | 'setup'
+  | 'corosync'
 
 declare module '../../engine/model/condition.ts' {
-  interface AddedConditionKinds extends PbxConditionKinds {}
+  interface AddedConditionKinds extends Record<
+    keyof typeof pbxConditionKinds | DaemonConditionKind,
+    ConditionDefinition
+  > {}
 }
+
+/**
+ * The kind of a health condition, such as `server-dead` or `joining`. The manual lists all kinds,
+ * and future releases may add more.
+ */
+export type ConditionKind = Condition['kind']

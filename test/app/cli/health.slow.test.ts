@@ -109,7 +109,9 @@ describe('check', () => {
 
   test('does not say "no other server is known" when a server is unreachable', async () => {
     await using served = await NodeWithApi.start('pbx1')
-    served.node.monitorPlugins.rules.add(() => [{ kind: 'alone', message: 'pbx2 is blocked.' }])
+    served.node.internals.monitorPlugins.rules.add(() => [
+      { kind: 'alone', message: 'pbx2 is blocked.' },
+    ])
 
     expect((await ask(served.directory, 'check')).out).toMatch(/no other server can be reached\n$/)
   })
@@ -128,7 +130,7 @@ describe('the severity of a condition', () => {
   async function nodeWith(...symptoms: Symptom[]): Promise<NodeWithApi> {
     const served = await NodeWithApi.start('pbx1')
     await served.node.settled()
-    served.node.monitorPlugins.rules.add(() => symptoms)
+    served.node.internals.monitorPlugins.rules.add(() => symptoms)
     return served
   }
 

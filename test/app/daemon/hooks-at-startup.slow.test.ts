@@ -46,8 +46,12 @@ describe('a daemon that is slow to open its control socket', () => {
     startServer.mockImplementationOnce(async function (this: ApiServer, http) {
       const node = startNode.mock.contexts[0] as Node
       await node.set('device_state', 'Custom:door', 'INUSE')
-      node.monitorPlugins.rules.add(() => [{ kind: 'reload-failed', subject: '', message: '' }])
-      await node.until(() => node.monitor.isRaised({ kind: 'reload-failed', subject: '' }))
+      node.internals.monitorPlugins.rules.add(() => [
+        { kind: 'reload-failed', subject: '', message: '' },
+      ])
+      await node.until(() =>
+        node.internals.monitor.isRaised({ kind: 'reload-failed', subject: '' }),
+      )
       await Promise.all(runHook.mock.results.map(({ value }) => value))
       await this.start(http)
     })

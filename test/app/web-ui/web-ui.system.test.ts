@@ -32,7 +32,7 @@ beforeAll(async () => {
     args: ['--no-sandbox', '--disable-gpu'],
   })
   alpha = await NodeWithApi.start('alpha')
-  alpha.node.monitorPlugins.rules.add(() =>
+  alpha.node.internals.monitorPlugins.rules.add(() =>
     problems.map((message) => ({ kind: 'asterisk', message })),
   )
   beta = await NodeWithApi.start('beta', [alpha])

@@ -258,8 +258,8 @@ describe('a server and a standby pair, with their bridges', () => {
     const start = async (site: VirtualSite): Promise<void> => {
       await site.startNode(watch)
       const { node, bridge } = site
-      Object.assign(node.monitorPlugins.kinds, pbxConditionKinds)
-      node.monitorPlugins.rules.add(() => findRemoteAsteriskProblems(node))
+      Object.assign(node.internals.monitorPlugins.kinds, pbxConditionKinds)
+      node.internals.monitorPlugins.rules.add(() => findRemoteAsteriskProblems(node))
       await cluster.pass(500)
       node.introduce(() => bridge!.memberMetadata())
     }

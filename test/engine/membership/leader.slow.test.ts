@@ -11,7 +11,7 @@ describe('leader() with a quorum', () => {
     async (seed) => {
       const cluster = new FaithfulCluster({ seed })
       const servers = await cluster.add(3)
-      const { node, name } = servers[2]!
+      const { node, name } = servers[2]
       await waitUntilAllAlive(cluster)
       cluster.hub.partition([name])
       await cluster.pass(10_000)

@@ -14,8 +14,8 @@ describe('a key that is lasting on only some nodes', () => {
       await cluster.waitFor(() => reader.node.get(plain, 'calls') === value)
     }
 
-    await cluster.waitFor(() => reader.node.idleComponents !== undefined)
-    const { merkleTree } = reader.node.idleComponents!.lasting.registers.get('limits')!
+    await cluster.waitFor(() => reader.node.internals.idleComponents !== undefined)
+    const { merkleTree } = reader.node.internals.idleComponents!.lasting.registers.get('limits')!
     expect([...merkleTree.ranges()]).toEqual([])
   })
 })

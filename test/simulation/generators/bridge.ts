@@ -611,7 +611,8 @@ class BridgeHistory extends RandomHistory {
   #isAmended(key: string): boolean {
     const entry = this.#spareCounts.get(key)
     return (
-      entry?.isAmendment === true && entry.time === this.#sites[0]!.node.timeOfWinner('mwi', key)
+      entry?.isAmendment === true &&
+      entry.time === this.#sites[0]!.node.internals.timeOfWinner('mwi', key)
     )
   }
 

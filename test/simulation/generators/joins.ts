@@ -81,7 +81,7 @@ class JoinHistory extends RandomHistory {
         isSourceDown = true
         return source.kill()
       }
-      for (const peer of [...late.network.neighbours.keys()]) late.network.disconnect(peer)
+      for (const peer of late.network.neighbours.keys()) late.network.disconnect(peer)
       this.hub.partition([late.name])
       this.clock.after(500 + 1500 * this.random(), () => this.hub.heal())
     })
@@ -138,9 +138,9 @@ class JoinHistory extends RandomHistory {
       const options = { ...this.#options, ...this.drawSettings(choices), peers }
       this.log(name, describeSettings(options))
       const [server] = await this.add(1, { ...options, log: this.createNodeLog(name) })
-      this.#watchForStaleValues(server!)
-      if (this.chance(0.5)) this.#injectSyncFault(server!, wanLink)
-      branch.push(server!)
+      this.#watchForStaleValues(server)
+      if (this.chance(0.5)) this.#injectSyncFault(server, wanLink)
+      branch.push(server)
     }
     return { branch, wanLink }
   }
@@ -216,7 +216,7 @@ class JoinHistory extends RandomHistory {
     wanLink.isOut = true
     const repairAt = this.now + 50_000 + 20_000 * this.random()
     const isReady = ({ node }: VirtualServer): boolean =>
-      node.hasJoined() && node.readiness.completeness === 'complete'
+      node.hasJoined() && node.internals.readiness.completeness === 'complete'
 
     while (!branch.every(isReady)) {
       await this.pass(250)

@@ -69,8 +69,8 @@ class TransferHistory extends RandomHistory {
     while (servers.length < count) {
       const log = this.createNodeLog(`server${this.servers.length + 1}`)
       const [server] = await this.add(1, { channels, peers: ['server1'], log })
-      await server!.node.set('device_state', server!.name, 'INUSE')
-      servers.push(server!)
+      await server.node.set('device_state', server.name, 'INUSE')
+      servers.push(server)
     }
     return servers
   }

@@ -10,7 +10,7 @@ import type { CheckedComponents } from '../../../src/engine/runtime/components.t
 export function checkInternalState({ servers, clock }: VirtualCluster): void {
   for (const { name, node } of servers) {
     // This is undefined for a busy node, and for releases up to 0.8, which lack the getter.
-    const components = node.idleComponents
+    const components = node.internals.idleComponents
     if (components === undefined) continue
 
     for (const [subject, violations] of invariantChecks(components)) {

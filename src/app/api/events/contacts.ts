@@ -61,7 +61,7 @@ export class Contacts {
   outagesSince(sinceMs: number): Outage[] {
     // A server that has been forgotten causes no event.
     const deadEntities = new Set(
-      this.node.monitor
+      this.node.internals.monitor
         .conditions()
         .filter(({ kind }) => kind === 'server-dead')
         .map(({ entity }) => entity),

@@ -80,7 +80,7 @@ export class EventHistory {
     recordEvents('change', (detail, timeMs) => {
       this.#retainName(detail.by)
       const { channel, key, after, by } = detail
-      const owner = node.ownerOf(channel, key, after) ?? by
+      const owner = node.internals.ownerOf(channel, key, after) ?? by
       this.#events.addChange(detail, owner, this.#originOfChange(detail), timeMs)
       if (channel === deviceChannel) this.#updateOwner(key, timeMs)
     })
@@ -159,7 +159,7 @@ export class EventHistory {
       ({ timeMs }) => timeMs >= sinceMs,
     )
     // Other keys need no gaps, because their entries are withdrawn while a server is out of contact.
-    const isLasting = this.node.lastWriteOf(channel, key) !== undefined
+    const isLasting = this.node.internals.lastWriteOf(channel, key) !== undefined
     return {
       channel,
       key,
@@ -179,7 +179,7 @@ export class EventHistory {
 
   /** Like `nameOf`, but also asks the node, because a lasting value outlives its owner's events. */
   nameOfOwner(entity: string): string {
-    return this.#serversByEntity.get(entity)?.name ?? this.node.nameOf(entity)
+    return this.#serversByEntity.get(entity)?.name ?? this.node.internals.nameOf(entity)
   }
 
   /** Converts a recorded event to the JSON form that API clients receive. */
@@ -225,7 +225,7 @@ export class EventHistory {
   }
 
   #originOfChange({ channel, key, after }: NodeEvents['change']): Origin {
-    const write = this.node.lastWriteOf(channel, key)
+    const write = this.node.internals.lastWriteOf(channel, key)
     if (write === undefined) return liveOrigin
     if (write.hasExpired && after === undefined) return { kind: 'expiry' }
     return this.#originOfWrite(write.entity, write.time)
@@ -263,7 +263,7 @@ export class EventHistory {
   /** Records an `owner` event if a device has passed from one server to another. */
   #updateOwner(key: string, timeMs: number): void {
     const channel = deviceChannel
-    const owner = this.node.ownerOf(channel, key, this.node.get(channel, key))
+    const owner = this.node.internals.ownerOf(channel, key, this.node.get(channel, key))
     if (owner === undefined) {
       this.#ownersByDevice.delete(key)
       return

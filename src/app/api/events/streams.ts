@@ -210,7 +210,7 @@ export class EventStreams {
         const values = entries.slice(offset, offset + batchLimits.keys).map(([key, value]) => ({
           key,
           value,
-          by: this.node.ownerOf(channel, key, value) ?? null,
+          by: this.node.internals.ownerOf(channel, key, value) ?? null,
         }))
         const owners = [...new Set(values.flatMap(({ by }) => by ?? []))]
         const names = Object.fromEntries(

@@ -119,7 +119,7 @@ export function addMetricsRoute(
       addGauge(
         'condition',
         '1 for each current condition, by its kind, severity and server.',
-        node.monitor
+        node.internals.monitor
           .conditions()
           .map(({ kind, severity, server }) => [{ kind, severity, server }, 1]),
       )
@@ -127,7 +127,7 @@ export function addMetricsRoute(
       const members = node.members()
       const serverStatuses = [
         ...members.map(({ status }) => status),
-        ...node.missingServers().map(() => 'dead'),
+        ...node.internals.missingServers().map(() => 'dead'),
       ]
       const countWithStatus = (status: string): number =>
         serverStatuses.filter((serverStatus) => serverStatus === status).length

@@ -36,13 +36,13 @@ export function deviceStateHandlers({ node }: RouteDependencies) {
       })
       // Earlier releases stored a device under the name as it was typed, without normalising it.
       // Remove any state that is still stored under that spelling.
-      if (name !== params['*']) await node.cleanUp('device_state', params['*'])
+      if (name !== params['*']) await node.internals.cleanUp('device_state', params['*'])
     },
 
     async unsetDeviceState({ params }) {
       const removalResults = [
         await node.unset('device_state', normalizeDeviceName(params['*'])),
-        await node.cleanUp('device_state', params['*']),
+        await node.internals.cleanUp('device_state', params['*']),
       ]
       if (removalResults.includes(true)) return
       throw notFoundError(`this server does not report the device ${params['*']}`)

@@ -35,7 +35,7 @@ export function mailboxHandlers({ node }: RouteDependencies) {
       // (`100`), because earlier releases stored mailboxes without adding `@default`.
       const removalResults = [
         await node.unset('mwi', parseMailbox(params['*'])),
-        await node.cleanUp('mwi', params['*']),
+        await node.internals.cleanUp('mwi', params['*']),
       ]
       if (removalResults.includes(true)) return
       throw notFoundError(`no server reports the mailbox ${params['*']}`)

@@ -82,7 +82,7 @@ async function runCheck(node: Node, noteSearch: SharedTask<string[]>): Promise<s
   // Add the problems that only the daemon detects, such as trouble with Asterisk, to the result of
   // the check. Leave out dead servers and the alarms that the replication library raises, because
   // `node.check` has already reported both.
-  const daemonConditions = node.monitor
+  const daemonConditions = node.internals.monitor
     .conditions()
     .filter(({ kind }) => kind !== 'server-dead' && !isLibraryConditionKind(kind))
   const failingConditions = daemonConditions.filter(

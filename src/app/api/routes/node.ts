@@ -17,7 +17,7 @@ export function nodeHandlers({
   return {
     getNode() {
       const { entity, peer, name, cluster, status } = node
-      const departedServers = status === 'running' ? node.departedServers() : []
+      const departedServers = status === 'running' ? node.internals.departedServers() : []
       return {
         entity,
         peer,
@@ -30,9 +30,9 @@ export function nodeHandlers({
         pid: process.pid,
         startedAt,
         joined: status === 'running' && node.hasJoined(),
-        waitingFor: node.readiness.waitingFor,
-        conditions: node.monitor.conditions(),
-        missing: status === 'running' ? node.missingServers() : [],
+        waitingFor: node.internals.readiness.waitingFor,
+        conditions: node.internals.monitor.conditions(),
+        missing: status === 'running' ? node.internals.missingServers() : [],
         departed: departedServers.map((server) => server.entity),
         departedServers,
         page: url() ?? null,

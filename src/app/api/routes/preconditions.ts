@@ -16,7 +16,11 @@ export function entityTagOf(node: Node, key: string): string | undefined {
   const value = node.get(channel, key)
   if (value === undefined) return undefined
 
-  const write = [value, node.timeOfWinner(channel, key), node.ownerOf(channel, key, value)]
+  const write = [
+    value,
+    node.internals.timeOfWinner(channel, key),
+    node.internals.ownerOf(channel, key, value),
+  ]
   return hash('sha256', JSON.stringify(write), 'hex').slice(0, 24)
 }
 

@@ -33,16 +33,16 @@ export function untilJoined(node: Node, clientSignal: AbortSignal): Promise<void
  * waiting for a server at another site and has restored its values from disk.
  */
 export function untilReadable(node: Node, clientSignal: AbortSignal): Promise<void> {
-  return waitFor(node, clientSignal, () => node.readiness.isReadable)
+  return waitFor(node, clientSignal, () => node.internals.readiness.isReadable)
 }
 
 async function waitFor(node: Node, signal: AbortSignal, isReady: () => boolean): Promise<void> {
   const startedAt = performance.now()
   const checkReady = (): boolean => {
-    if (isReady() && node.readiness.completeness !== 'unknown') return true
+    if (isReady() && node.internals.readiness.completeness !== 'unknown') return true
     if (performance.now() - startedAt < joinTimeoutMs) return false
 
-    const { waitingFor = 'a configured peer to respond' } = node.readiness
+    const { waitingFor = 'a configured peer to respond' } = node.internals.readiness
     const message = `the node is still waiting for ${waitingFor}: try again in a minute`
     throw new LampfieldError('not-running', message)
   }
@@ -51,7 +51,8 @@ async function waitFor(node: Node, signal: AbortSignal, isReady: () => boolean):
 }
 
 /** Throws if the node knows that it lacks the values of its cluster. */
-export function assertHasValues({ readiness: { lack } }: Node): void {
+export function assertHasValues(node: Node): void {
+  const { lack } = node.internals.readiness
   if (lack === undefined) return
 
   const message = `the node lacks the values of the cluster, because ${lack.reason}. ${lack.remedy}`

@@ -97,7 +97,7 @@ export class EntityIdentity {
 
     if (isDifferent) {
       log.info(`asterisk: this node adopts the entity ID of its Asterisk, ${entity}`)
-      node.runInBackground('adopting an entity ID', node.useEntity(entity))
+      node.internals.runInBackground('adopting an entity ID', node.useEntity(entity))
       store.adoptedEntityIds.set(this.#defaultId, entity)
     }
     problems.clear('entity-conflict')

@@ -163,7 +163,10 @@ export class Watchdog {
 
     this.#probe()
     if (this.#asteriskState === 'gone') return
-    this.options.node.runInBackground('the watchdog of Asterisk', this.#disconnectIfGone(silentMs))
+    this.options.node.internals.runInBackground(
+      'the watchdog of Asterisk',
+      this.#disconnectIfGone(silentMs),
+    )
   }
 
   #catchUpOverdueLinks(now: number): void {

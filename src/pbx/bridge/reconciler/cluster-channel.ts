@@ -106,7 +106,7 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
 
   /** Returns the timestamp of the version that determines a lasting key's current value. */
   timeOfWinner(key: string): number | undefined {
-    return this.#hasRole('subscribe') ? this.node.timeOfWinner(this.name, key) : undefined
+    return this.#hasRole('subscribe') ? this.node.internals.timeOfWinner(this.name, key) : undefined
   }
 
   hasTombstone(key: string): boolean {
@@ -116,7 +116,9 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
 
   /** If `forget` has deleted a key, returns whether it forgot this server or another one. */
   forgottenAuthorOf(key: string): 'self' | 'other' | undefined {
-    return this.#hasRole('publish') ? this.node.forgottenAuthorOf(this.name, key) : undefined
+    return this.#hasRole('publish')
+      ? this.node.internals.forgottenAuthorOf(this.name, key)
+      : undefined
   }
 
   /**
@@ -157,7 +159,7 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
 
     const write =
       value === undefined
-        ? this.node.cleanUp(this.name, key)
+        ? this.node.internals.cleanUp(this.name, key)
         : this.node.set(this.name, key, value as ValueOf<Name>, options)
     write.catch((error: unknown) => {
       if (!(error instanceof LampfieldError)) throw error

@@ -49,7 +49,7 @@ export function withHostResolution(
   udp: Udp,
   peer: string,
   clock: Clock,
-  node: Pick<Node, 'runInBackground'>,
+  node: Pick<Node, 'internals'>,
 ): Udp {
   let peerAddress = isIP(peer) > 0 ? peer : undefined
   let localAddress = ''
@@ -100,7 +100,7 @@ export function withHostResolution(
       const scheduleLookup = (): void => {
         if (!isOpen || isIP(peer) > 0) return
         cancelNextLookup = clock.after(lookupIntervalMs, () => {
-          node.runInBackground(
+          node.internals.runInBackground(
             `the lookup of ${peer}`,
             trackAddressChanges().finally(scheduleLookup),
           )

@@ -36,7 +36,7 @@ export interface SipHandler {
 }
 
 export interface SipSocketOptions extends PeerOptions {
-  readonly node: Pick<Node, 'reportBug'>
+  readonly node: Pick<Node, 'internals'>
   readonly log: Log
 }
 
@@ -84,7 +84,7 @@ export class SipSocket {
           try {
             this.#onDatagram(data, from, handler)
           } catch (error) {
-            node.reportBug('a SIP message', error)
+            node.internals.reportBug('a SIP message', error)
           }
         },
         ({ message }) => log.debug(`asterisk: ${message}`),

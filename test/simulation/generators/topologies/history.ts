@@ -137,7 +137,7 @@ class TopologyHistory extends RandomHistory {
     // A node rightly keeps asking about a process that has died but not timed out yet. If that was an
     // earlier incarnation, or was never described, `members()` does not show it.
     const awaitsTimeout = ({ node }: Host): boolean =>
-      node.idleComponents?.memberlist
+      node.internals.idleComponents?.memberlist
         .others()
         .some(({ health }) => ['may-refute', 'relay-restarts'].includes(health.verdict.reason)) ??
       true
@@ -285,7 +285,7 @@ class TopologyHistory extends RandomHistory {
 
     const expectAlarm = async (isExpected: boolean): Promise<void> => {
       const isWrong = ({ node, activeAlarms }: Host): boolean =>
-        node.monitor
+        node.internals.monitor
           .conditions()
           .some(({ kind, server }) => kind === 'server-dead' && server === victim.name) !==
           isExpected || activeAlarms.has(`server-dead ${victim.name}`) !== isExpected
