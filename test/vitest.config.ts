@@ -21,7 +21,7 @@ const fullLevelOnly = isFullLevel
       'test/examples/at-size.slow.test.ts',
       'bench/tests/bench.system.test.ts',
       'test/pbx/asterisk/{dialplan,freepbx,migration,repetitions,returning-servers,sites,spares}.system.test.ts',
-      'test/packaging/{build,containers,mirror,upgrade}.system.test.ts',
+      'test/packaging/{build,containers,generated-key,mirror,upgrade}.system.test.ts',
       'test/app/daemon/age.system.test.ts',
       'test/app/web-ui/{large-office,stream-limit}.system.test.ts',
       'test/compat/public-interface.system.test.ts',
