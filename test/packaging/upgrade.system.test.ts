@@ -150,11 +150,37 @@ async function watchLamps(system: DebianSystem): Promise<() => string[]> {
   return () => events().match(/(?<=^Exten: )\d+/gm) ?? []
 }
 
+/**
+ * Runs one more node on `system` until all servers know it, kills it, and forgets it on `system`.
+ * Every server must then have dropped it.
+ */
+async function forgetLostServer(
+  system: DebianSystem,
+  systems: readonly DebianSystem[],
+  number: number,
+): Promise<void> {
+  const name = `lost${number}`
+  const expectAllList = async (status: RegExp): Promise<void> => {
+    for (const each of systems) {
+      await expect.poll(() => each.run(`lampfield members | grep ${name} || true`)).toMatch(status)
+    }
+  }
+
+  await system.run(`systemd-run --unit ${name} lampfield --data-dir /var/tmp/${name} start \
+    --config /dev/null --key-file /etc/lampfield/cluster.key \
+    --name ${name} --entity-id 02:00:00:00:00:0${number}`)
+  await expectAllList(/alive/)
+  await system.run(`systemctl kill --signal KILL ${name}`)
+  await expectAllList(/dead/)
+  await system.run(`lampfield forget ${name}`)
+  await expectAllList(/^$/)
+}
+
 describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
   `an upgrade of the package on servers with ${releases.join(', ')}`,
   () => {
     test(
-      `changes none of ${lampCount} lamps, nor does a restart under load or a downgrade`,
+      `changes none of ${lampCount} lamps, nor does a forget, a restart under load or a downgrade`,
       { timeout: 300_000 * (1 + releases.length) },
       async (t) => {
         await buildPackages()
@@ -176,7 +202,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
           await expect
             .poll(() => system.run(`lampfield check --others ${releases.length - 1}`))
             .toContain('all agree')
-          expect(await system.run('lampfield status || true')).toContain(shownVersion)
+          expect(await system.run('lampfield status')).toContain(shownVersion)
+          expect(await system.run('lampfield members')).not.toContain('lost')
           await expectDialplanLookup(system)
           // Wait for more than 5 s, after which a restarted bridge withdraws the states it
           // considers stale.
@@ -187,11 +214,23 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
           )
         }
 
-        for (const system of systems) await install(system, 'today', version)
+        let lostCount = 0
+        async function forgetFromEachSide(): Promise<void> {
+          for (const system of [systems[0]!, systems.at(-1)!]) {
+            lostCount += 1
+            await forgetLostServer(system, systems, lostCount)
+          }
+        }
+
+        for (const system of systems) {
+          await install(system, 'today', version)
+          if (system === systems[0]) await forgetFromEachSide()
+        }
         await restartUnderLoad(systems[0]!)
         await sleep(7000)
         for (const [index, release] of releases.entries()) {
           await install(systems[index]!, release, `${release}.`)
+          if (index === 0) await forgetFromEachSide()
         }
 
         await systems[0]!.run('asterisk -rx "devstate change Custom:100 RINGING"')
