@@ -10,7 +10,7 @@ import { version } from '../../src/engine/basics/version.ts'
 import { buildDebianPackage, buildDebianPackageOf } from '../support/bundle.ts'
 import { Lan } from '../support/lan.ts'
 import { hasPrerequisites, makeTempDirectory } from '../support/machine.ts'
-import { root } from '../support/manual-pages.ts'
+import { example, root } from '../support/manual-pages.ts'
 import { DebianSystem, debianWithAsterisk } from '../support/pbx/debian.ts'
 import { lastRelease, supportedReleases, revisions, type Release } from '../support/releases.ts'
 import { sleep } from '../support/wait.ts'
@@ -18,6 +18,8 @@ import { sleep } from '../support/wait.ts'
 /** The release that each server starts with. */
 const releases = [...supportedReleases, lastRelease]
 const lampCount = 100 * releases.length
+
+const setupCommand = 'lampfield asterisk setup --yes'
 
 const directory = makeTempDirectory()
 const execFileAsync = promisify(execFile)
@@ -30,7 +32,8 @@ const hints = Array.from(
 const asteriskFiles = {
   'pjsip.conf': '[udp]\ntype = transport\nprotocol = udp\nbind = 0.0.0.0\n',
   'modules.conf': '[modules]\nautoload = yes\nnoload = chan_sip.so\n',
-  'extensions.conf': `[default]\n${hints.join('')}#tryinclude lookup.conf\n`,
+  // The hint 99 makes today's setup write a setting that release 2.0 refuses.
+  'extensions.conf': `[default]\n${hints.join('')}exten => 99,hint,custom:99\n#tryinclude lookup.conf\n`,
   'manager.conf':
     '[general]\nenabled = yes\nbindaddr = 127.0.0.1\n[test]\nsecret = test\nread = call\n',
 }
@@ -71,7 +74,7 @@ async function startEarlierServer(
   const system = await DebianSystem.start(t, debian, host)
   await system.run(`set -e; apt-get install -y /srv/${release}.deb </dev/null
     sed -i '/^\\[general\\]/a http = 8090' /etc/lampfield/lampfield.conf
-    lampfield asterisk setup --yes`)
+    ${setupCommand}`)
   return system
 }
 
@@ -198,7 +201,10 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
         const watchers = await Promise.all(systems.map(watchLamps))
 
         async function install(system: DebianSystem, name: string, shownVersion: string) {
-          await system.run(`apt-get install -y --allow-downgrades /srv/${name}.deb </dev/null`)
+          const output = await system.run(`set -e
+            apt-get install -y --allow-downgrades /srv/${name}.deb </dev/null
+            lampfield status || true`)
+          if (output.includes('lampfield asterisk setup')) await system.run(setupCommand)
           await expect
             .poll(() => system.run(`lampfield check --others ${releases.length - 1}`))
             .toContain('all agree')
@@ -226,8 +232,17 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
           await install(system, 'today', version)
           if (system === systems[0]) await forgetFromEachSide()
         }
+        await systems[0]!.run(setupCommand)
+        expect(await systems[0]!.run('cat /etc/lampfield/lampfield.conf')).toContain(
+          '\nhint_prefix = custom:',
+        )
         await restartUnderLoad(systems[0]!)
         await sleep(7000)
+
+        for (const system of systems) {
+          await system.run('lampfield backup /var/backups/lampfield')
+          await system.run(example('upgrade.md', 'hint_prefix'))
+        }
         for (const [index, release] of releases.entries()) {
           await install(systems[index]!, release, `${release}.`)
           if (index === 0) await forgetFromEachSide()
