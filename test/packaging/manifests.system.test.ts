@@ -10,6 +10,7 @@ import { describe, expect, test } from 'vitest'
 import { parse, parseAllDocuments } from 'yaml'
 import { bundle } from '../support/bundle.ts'
 import { fullTest } from '../support/full-level.ts'
+import { isFullLevel } from '../support/level.ts'
 import { hasPrerequisites, makeTempDirectory } from '../support/machine.ts'
 import { codeBlocksOf, example, read } from '../support/manual-pages.ts'
 import { until } from '../support/wait.ts'
@@ -132,6 +133,14 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('the container mani
 
     const nodes = await up()
     await nodes[0]!.exec('db put desk 104 Ann')
+
+    // The full level also replaces the containers one at a time.
+    for (const [index, old] of isFullLevel ? nodes.entries() : []) {
+      await removeAll([old])
+      const node = (nodes[index] = await startService(old.service))
+      await expect.poll(() => node.exec('check --others 2')).toMatch(/all agree$/)
+      expect(await node.exec('db get desk 104')).toBe('Ann')
+    }
     await removeAll(nodes)
 
     for (const { exec } of await up()) expect(await exec('db get desk 104')).toBe('Ann')
