@@ -33,7 +33,7 @@ export class BridgeStore {
   readonly astDbJournal: Journal
   /** Persists the entity ID that the node adopted from Asterisk, keyed by the node's default ID. */
   readonly adoptedEntityIds: Journal
-  /** Persists the entity ID of a spare's main server, keyed by the setting `copy_of`. */
+  /** Persists the entity IDs that a spare takes for its main server, keyed by the setting `copy_of`. */
   readonly mainEntityIds: Journal
   readonly #journals: Journal[] = []
   /** File name suffixes of the journals whose last read or write failed. */
