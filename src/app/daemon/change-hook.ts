@@ -23,6 +23,12 @@ interface PendingChange {
   readonly isInitial: boolean
 }
 
+interface CatchUpOptions {
+  readonly isPlannedRestart: boolean
+  /** Resolves once the local Asterisk has reported its states, or is no longer expected to. */
+  readonly waitForAsterisk?: () => Promise<void>
+}
+
 /**
  * - `created`: the node has not locked its data directory yet, so nothing may be saved there.
  * - `joining`: the node is receiving the cluster's states. Its own may be stale, so no hook runs.
@@ -48,6 +54,11 @@ export class ChangeHook {
     string,
     { readonly isInitial: boolean; readonly finished: Promise<void> }
   >()
+  /**
+   * The keys that had a state before the start, and have none since. The local Asterisk may yet
+   * report them, because after a reboot it can start later than the node.
+   */
+  readonly #missing = new Set<string>()
   #phase: HookPhase = 'created'
   /** Whether the hook has yet to be queued for the unchanged states, as after a reboot. */
   #areInitialRunsDue = false
@@ -65,7 +76,10 @@ export class ChangeHook {
 
     node.addEventListener('change', ({ detail: { channel, key, before, after } }) => {
       if (this.#phase !== 'running' || !isEventChannel(channel)) return
-      this.#enqueue(`${channel} ${key}`, {
+
+      const id = `${channel} ${key}`
+      if (this.#missing.delete(id)) return this.#enqueueDifferences([[id, formatArgument(after)]])
+      this.#enqueue(id, {
         before: formatArgument(before),
         after: formatArgument(after),
         isInitial: false,
@@ -82,6 +96,7 @@ export class ChangeHook {
     else this.runner.warnIfNotRunnable(settings.onChange)
 
     if (this.#phase === 'running' && this.#isEnabled !== wasEnabled) {
+      this.#missing.clear()
       this.#states.reset(this.#isEnabled ? this.#currentStates() : undefined)
     }
   }
@@ -97,7 +112,7 @@ export class ChangeHook {
    * since the hook last ran. The wait has no limit, because a state that arrives during a slow join
    * is old too. Call this once the node has started.
    */
-  async catchUp({ isPlannedRestart }: { readonly isPlannedRestart: boolean }): Promise<void> {
+  async catchUp({ isPlannedRestart, waitForAsterisk }: CatchUpOptions): Promise<void> {
     await this.#states.load()
     if (this.#phase !== 'created') return
     this.#phase = 'joining'
@@ -113,8 +128,14 @@ export class ChangeHook {
     if (this.#phase !== 'joining') return
 
     this.#phase = 'running'
-    if (this.#isEnabled) this.#enqueueDifferences()
+    if (this.#isEnabled) this.#compareWithSavedStates()
     else this.#states.reset(undefined)
+
+    if (this.#missing.size > 0) await waitForAsterisk?.()
+    if (this.#phase !== 'running') return
+
+    this.#enqueueDifferences(Array.from(this.#missing, (id) => [id, '']))
+    this.#missing.clear()
     this.#areInitialRunsDue = false
   }
 
@@ -144,18 +165,23 @@ export class ChangeHook {
     return this.#settings?.onChange !== undefined
   }
 
-  #enqueueDifferences(): void {
+  #compareWithSavedStates(): void {
     const current = this.#currentStates()
     if (!this.#states.areKnown) this.#states.reset(current)
 
+    for (const id of this.#states.ids()) {
+      if (!current.has(id)) this.#missing.add(id)
+    }
+    this.#enqueueDifferences(current)
+  }
+
+  #enqueueDifferences(states: Iterable<readonly [id: string, state: string]>): void {
     // Real changes come first, because the queue may overflow.
-    const unchanged = new Map(current)
-    for (const id of new Set([...this.#states.ids(), ...current.keys()])) {
-      const after = current.get(id) ?? ''
+    const unchanged = new Map<string, string>()
+    for (const [id, after] of states) {
       const before = this.#states.get(id).find((state) => state !== after)
-      if (before === undefined) continue
-      unchanged.delete(id)
-      this.#enqueue(id, { before, after, isInitial: false })
+      if (before === undefined) unchanged.set(id, after)
+      else this.#enqueue(id, { before, after, isInitial: false })
     }
 
     if (!this.#areInitialRunsDue) return

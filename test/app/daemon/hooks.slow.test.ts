@@ -140,6 +140,34 @@ describe('on_change', () => {
     },
   )
 
+  test('takes a state for unchanged if Asterisk starts later than the node', async (t) => {
+    const port = await freePort()
+    const asterisk = new ScriptedAsterisk('02:00:00:00:00:01', port)
+    for (const device of ['Custom:door', 'PJSIP/100', 'PJSIP/101']) asterisk.set(device, 'INUSE')
+    await asterisk.start()
+    t.onTestFinished(() => asterisk.kill())
+
+    const addresses = `sip_listen = 127.0.0.1:${port}\nasterisk = 127.0.0.1:${asterisk.port}`
+    const config = `[asterisk]\nmode = bridge\n${addresses}\n`
+    const server = createServerWithHook(t, 'on_change', recordRunScript, config)
+    const first = await server.start()
+    await expect.poll(server.readLines).toHaveLength(3)
+    await server.runCli('set Custom:stored BUSY')
+    await expect.poll(server.readLines).toHaveLength(4)
+    await first.stop('SIGTERM')
+
+    asterisk.kill()
+    asterisk.set('PJSIP/100', 'NOT_INUSE')
+    asterisk.ownStates.delete('PJSIP/101')
+    await server.start()
+    await expect.poll(server.readLines).toContain('Custom:stored >BUSY initial')
+    await asterisk.start()
+
+    await expect
+      .poll(() => server.readLines().slice(5).sort())
+      .toEqual(['Custom:door >INUSE initial', 'PJSIP/100 INUSE>NOT_INUSE', 'PJSIP/101 INUSE>'])
+  })
+
   test('continues from the states that release 2.0 has saved for a restart', async (t) => {
     const server = createServerWithHook(t, 'on_change', recordRunScript)
     writeFileSync(join(server.data, 'hook-states'), '[["device_state Custom:door","INUSE"]]')
