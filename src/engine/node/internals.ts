@@ -54,6 +54,11 @@ export class NodeInternals {
     return isCaughtUpWithAll(this.#engine.inspected)
   }
 
+  /** Whether the process has just had a long stall, and is still fetching what it has missed. */
+  get isRecoveringFromStall(): boolean {
+    return !this.#engine.inspected.detector.isCaughtUp
+  }
+
   /**
    * The node's components, for tests that check invariants. Undefined unless the node is running
    * and has no pending work.

@@ -48,6 +48,27 @@ test("a switch's history dates a turn during a partition by its write, and marks
   expect(gaps).toEqual([{ servers: [b.name], from: expect.any(String), to: expect.any(String) }])
 })
 
+test.for([5000, 120_000])(
+  "a switch's history dates a turn by its write after its node was frozen for %i ms",
+  async (frozenMs) => {
+    const [cluster, a, b] = await startVirtualCluster(2, { latestDevices: ['Custom:night'] })
+    const history = new EventHistory(a.node, cluster.clock)
+    await cluster.pass(5000)
+
+    cluster.hub.pause(a.name)
+    await cluster.pass(frozenMs / 2)
+    const writtenAt = new Date(cluster.clock.wallMs()).toISOString()
+    await b.node.set('device_state', 'Custom:night', 'BUSY')
+    await cluster.pass(frozenMs / 2)
+    cluster.hub.resume(a.name)
+    await cluster.pass(10_000)
+
+    const { events, gaps } = history.historyOfKey('device_state', 'Custom:night')
+    expect(listTurns(events)).toMatchObject([{ timestamp: writtenAt, value: 'BUSY' }])
+    expect(gaps).toMatchObject([{ servers: [b.name] }])
+  },
+)
+
 test("a switch's history shows an expiry on every server", async () => {
   const [cluster, a, b] = await startVirtualCluster(2, { latestDevices: ['Custom:night'] })
   const histories = [a, b].map(({ node }) => new EventHistory(node, cluster.clock))

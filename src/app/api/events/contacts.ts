@@ -54,6 +54,8 @@ export class Contacts {
   isLate(entity: string, writtenAt: number): boolean {
     if (writtenAt <= maxPlaceholderTime) return false
     if (entity === this.node.entity) return writtenAt < this.startedAt
+    // A frozen process is out of contact too, although it declares no server dead.
+    if (this.node.internals.isRecoveringFromStall) return true
     return writtenAt < (this.#contacts.get(entity)?.sinceMs ?? Infinity)
   }
 
