@@ -52,9 +52,8 @@ const statesByPhrase = groupBy(
 
 /**
  * Creates a filter from the text in the search field. A term can be the beginning of a word, any
- * part of a number, a glob for a whole name (`PJSIP/*`) or a state.
- * An item must match all terms, regardless of
- * their order, case and accents. A phone number is also read as the import reads it.
+ * part of a number, a glob for a whole name (`PJSIP/*`) or a state. An item must match all terms,
+ * regardless of their order, case and accents. A phone number is also read as the import reads it.
  */
 export function createSearchFilter(text: string): SearchFilter {
   const asTyped = createTermsFilter(text)
@@ -99,8 +98,17 @@ function createTermMatcher(term: string): (text: string) => boolean {
     .replaceAll(/[$()+.?[\\\]^{|}]/g, String.raw`\$&`)
     .replaceAll(/(?<=\p{L})'?(?=\p{L})/gu, "['-]?")
   const pattern = new RegExp(wordStart + letters, 'u')
-  return (text) => pattern.test(foldText(text))
+  const anywhere = new RegExp(letters, 'u')
+  return (text) => {
+    const folded = foldText(text)
+    if (pattern.test(folded)) return true
+    return anywhere.test(folded) && pattern.test(foldText(splitAtCapitals(text)))
+  }
 }
+
+/** A capital letter can also begin a word inside a name, as in `Custom:OfficeNight` or "McDonald". */
+const splitAtCapitals = (text: string): string =>
+  text.replaceAll(/(?<=\p{L})(?=\p{Lu}\p{Ll})|(?<=\p{Ll})(?=\p{Lu})/gu, ' ')
 
 function createWordFilter(word: string): SearchFilter {
   const matches = createTermMatcher(word)
