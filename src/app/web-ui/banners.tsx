@@ -12,10 +12,12 @@ const maxServersListed = 4
 
 interface BannersProps {
   readonly live: LiveCluster
+  /** Called when the user follows the link to the list of servers, which may be hidden. */
+  readonly onShowServers: () => void
   readonly children: ComponentChildren
 }
 
-export function Banners({ live, children }: BannersProps): JSX.Element {
+export function Banners({ live, onShowServers, children }: BannersProps): JSX.Element {
   const { node, connection, streamRefusal, lastSeenAt } = live
   const conditions = node?.conditions ?? []
   const notes = conditions.filter(({ severity }) => severity === 'note')
@@ -48,7 +50,9 @@ export function Banners({ live, children }: BannersProps): JSX.Element {
       )}
       {children}
       {Array.from(problemsByMessage, ([message, { kind, severity }]) => {
-        if (kind === 'server-dead') return <DeadServers key={kind} conditions={deadServers} />
+        if (kind === 'server-dead') {
+          return <DeadServers key={kind} conditions={deadServers} onShowServers={onShowServers} />
+        }
         return severity === 'pending' ? (
           <p class="banner" data-tone="warn" key={message}>
             <b>Pending</b> {message}
@@ -68,7 +72,12 @@ export function Banners({ live, children }: BannersProps): JSX.Element {
   )
 }
 
-function DeadServers({ conditions }: { readonly conditions: readonly Condition[] }): JSX.Element {
+function DeadServers({
+  conditions,
+  onShowServers,
+}: Pick<BannersProps, 'onShowServers'> & {
+  readonly conditions: readonly Condition[]
+}): JSX.Element {
   const { length } = conditions
   return (
     <div role="alert" class="banner" data-tone="bad">
@@ -79,7 +88,10 @@ function DeadServers({ conditions }: { readonly conditions: readonly Condition[]
       <p>
         {length > maxServersListed && `The same holds for ${length - maxServersListed} more. `}
         Grey lamps show the last known states, which phones no longer get. See the{' '}
-        <a href="#servers">list of servers</a>.
+        <a href="#servers" onClick={onShowServers}>
+          list of servers
+        </a>
+        .
       </p>
     </div>
   )

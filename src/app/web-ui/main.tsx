@@ -106,7 +106,7 @@ function App(): JSX.Element {
             }
           />
           <div class="side">
-            <Banners live={live}>
+            <Banners live={live} onShowServers={() => setView({ sidebar: 'shown' })}>
               {notices.failures.map((message) => (
                 <DismissibleBanner
                   key={message}

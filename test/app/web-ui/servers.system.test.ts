@@ -249,6 +249,11 @@ describe.runIf(hasPrerequisites('chromium'))('the web UI', () => {
     const [remedy] = formatConditions(first.node.conditions())
     expect(await banner.innerText()).toContain(remedy)
 
+    await page.getByRole('button', { name: 'Hide sidebar' }).click()
+    await page.locator('#servers').waitFor({ state: 'hidden' })
+    await banner.getByRole('link', { name: 'list of servers' }).click()
+    await page.locator('#servers').waitFor({ timeout: 10_000 })
+
     const port = Number(new URL(first.url).port)
     await first[Symbol.asyncDispose]()
     await expect.poll(() => filterOf(page)).toBe('grayscale(1)')
