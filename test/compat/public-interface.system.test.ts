@@ -23,6 +23,17 @@ const runProgram = async (program: string, ...args: readonly string[]): Promise<
 const captureAll = (text: string, pattern: RegExp): string[] =>
   [...text.matchAll(pattern)].map(([, name]) => name!)
 
+/** The members of `Node` that release 2.0 left out of its types and its manual. */
+const hiddenMembers = `cleanUp readiness isCaughtUp monitor idleComponents runInBackground reportBug
+  isForgottenWithSelf ownerOf nameOf timeOfWinner missingServers departedServers`.split(/\s+/)
+
+const removedOnPurpose = new Set([
+  // This field was always true.
+  'Node.keyed',
+  'get /api/v1/node keyed',
+  ...hiddenMembers.map((member) => `Node.${member}`),
+])
+
 /**
  * Asserts that the first list contains every name in the other lists. `minCount` guards against
  * passing only because the names of an earlier release could not be extracted.
@@ -33,7 +44,8 @@ function expectNoneRemoved(
 ): void {
   for (const before of earlier) {
     expect(new Set(before).size).toBeGreaterThan(minCount)
-    expect(before.filter((name) => !today!.includes(name))).toEqual([])
+    const removed = before.filter((name) => !today!.includes(name))
+    expect(removed.filter((name) => !removedOnPurpose.has(name))).toEqual([])
   }
 }
 
@@ -156,10 +168,6 @@ describe('the public interface of earlier releases', () => {
       ...releases.map((program) => join(dirname(program), '../../src')),
     ]
     const lists = await Promise.all(sources.map(exportsOf))
-    // Release 3.0 has removed this getter, which was always true.
-    expectNoneRemoved(
-      lists.map((names) => names.filter((name) => name !== 'Node.keyed')),
-      70,
-    )
+    expectNoneRemoved(lists, 70)
   })
 })
