@@ -107,6 +107,14 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('three servers with
     await a.console('channel request hangup all')
   })
 
+  test("a member's pause shows on all servers, although each has the queue", async () => {
+    const member = 'Local/ann-first@phones/n'
+    await a.console(`queue pause member ${member} queue first`)
+    await untilAllShow(`Queue:first_pause_${member}`, 'INUSE')
+    await a.console(`queue unpause member ${member} queue first`)
+    await untilAllShow(`Queue:first_pause_${member}`, 'NOT_INUSE')
+  })
+
   test('a state set through the CLI overrides the state from the local Asterisk', async () => {
     await c.run('lampfield set Custom:door INUSE')
     await untilAllShow('Custom:door', 'INUSE')
