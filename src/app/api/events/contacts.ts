@@ -2,17 +2,12 @@
  * Records when this node was in contact with each server. Of the writes that a server makes while it
  * is out of contact, this node later receives only the last one for each key.
  */
+import { isUndated } from '../../../engine/model/timestamp.ts'
 import type { Node } from '../../../engine/node/node.ts'
 import type { MemberEvent } from '../../../engine/model/views.ts'
 
 /** The most outages that are remembered, which is enough for five partitions of a large cluster. */
 const maxOutages = 1000
-
-/**
- * Timestamps up to this one were not read from a clock. They make a value older than all others, as
- * for a mailbox that a new server reports.
- */
-const maxPlaceholderTime = 86_400_000
 
 /** A period in which a server was dead or cut off. `toMs` is infinite while the period lasts. */
 export interface Outage {
@@ -52,7 +47,7 @@ export class Contacts {
 
   /** Whether a write that is arriving now was made while its server was out of contact. */
   isLate(entity: string, writtenAt: number): boolean {
-    if (writtenAt <= maxPlaceholderTime) return false
+    if (isUndated(writtenAt)) return false
     if (entity === this.node.entity) return writtenAt < this.startedAt
     // A frozen process is out of contact too, although it declares no server dead.
     if (this.node.internals.isRecoveringFromStall) return true
