@@ -266,6 +266,8 @@ describe.runIf(hasPrerequisites('chromium'))('the web UI', () => {
     await page.locator('.page.live [data-device="PJSIP/300"].past').waitFor()
     expect(await textsOf(page, '#mailboxes li > small')).toEqual(['pbx3', 'pbx3'])
 
+    // The empty mailbox of a replacement does not save the counts.
+    await second.node.set('mwi', '301@default', { newMessages: 0, oldMessages: 0 }, { time: 0 })
     await page.getByRole('button', { name: 'Forget pbx3' }).click()
     await page.getByText('deletes the voicemail counts of 2 mailboxes').waitFor()
     await page.getByRole('dialog').getByRole('button', { name: 'Forget pbx3' }).click()

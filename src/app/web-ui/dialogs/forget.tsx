@@ -5,6 +5,7 @@
 import type { JSX } from 'preact'
 import type { EntryView } from '../../api/schemas.ts'
 import type { MailboxCounts } from '../../../pbx/states/mailbox.ts'
+import { isDeepEqual } from '../../../engine/model/value.ts'
 import type { ServerRef } from '../absent-servers.ts'
 import { NotFoundError, sendRequest, useQuery } from '../api.ts'
 import { logFailure } from '../browser.ts'
@@ -59,12 +60,17 @@ export function ForgetDialog({ server, live, onClose }: ForgetDialogProps): JSX.
   )
 }
 
-/** Counts the mailboxes whose counts a server has written, and that no running server reports. */
+/**
+ * Counts the mailboxes whose counts a server has written, and that no running server has written or
+ * confirmed. A running server's initial counts have the time 0.
+ */
 function countOrphanedMailboxes(entries: readonly EntryView[], entity: string): number {
-  const orphans = [...groupBy(entries, ({ key }) => key).values()]
-    .filter((reports) => reports.every(({ status }) => status === 'dead' || status === 'left'))
-    .flat()
-    .filter((entry) => entry.entity === entity)
+  const orphans = [...groupBy(entries, ({ key }) => key).values()].flatMap((reports) => {
+    const own = reports.find((report) => report.entity === entity)
+    const keepsCounts = ({ status, time, value }: EntryView): boolean =>
+      status !== 'dead' && status !== 'left' && (time !== 0 || isDeepEqual(value, own?.value))
+    return own === undefined || reports.some(keepsCounts) ? [] : [own]
+  })
   return mergeAliases(orphans.map(({ key, value }) => ({ key, value: value as MailboxCounts })))
     .length
 }
@@ -74,7 +80,7 @@ function describeMailboxLoss(count: number | undefined): string {
   const mailboxes =
     count === undefined ? 'all mailboxes' : formatCount(count, 'mailbox', 'mailboxes')
   return (
-    `This deletes the voicemail counts of ${mailboxes} that only this server reported. ` +
+    `This deletes the voicemail counts of ${mailboxes} that this server left behind. ` +
     'If it returns, the counts of its Asterisk return too.'
   )
 }
