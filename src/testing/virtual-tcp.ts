@@ -148,7 +148,7 @@ interface Packet {
 
 /** @internal One end of a TCP connection. It delivers data in order, or not at all. */
 export class TcpSocket {
-  /** Called in this end's process for each packet that arrives. */
+  /** Called in this end's process for each packet that arrives with data, unlike a close. */
   onData = (): void => {}
   /** Called once in this end's process, whichever end closes the connection. */
   onClose = (): void => {}
@@ -305,14 +305,14 @@ export class TcpSocket {
     this.#transmitAfter(Math.min(maxMs, (roundTripMs + minMs) * 2 ** (this.#consecutiveLosses - 1)))
   }
 
-  #receive({ onArrival }: Packet): void {
+  #receive({ bytes, onArrival }: Packet): void {
     if (!this.isOpen || !this.#isSending) {
       this.#stopSending()
       return this.#sendReset()
     }
 
     this.path.from.run(() => {
-      if (this.isOpen) this.onData()
+      if (this.isOpen && bytes > 0) this.onData()
       if (this.isOpen) onArrival?.()
     })
   }
