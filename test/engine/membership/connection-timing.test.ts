@@ -5,7 +5,7 @@ import { ConnectionTiming } from '../../../src/engine/membership/liveness/connec
 test('far links that were pinged at the same moment drift apart', () => {
   const dueTimes = [0, 0.3, 0.6, 0.9].map((spread) => {
     const timing = new ConnectionTiming(spread)
-    timing.onOpen(400, 0)
+    timing.onOpen(200, 0)
     timing.onPingSent(60_000)
     timing.onAck(20, 60_020)
     return timing.pingDueAt
