@@ -130,24 +130,32 @@ describe.concurrent('/readyz', () => {
     expect(await statusOf(old)).toBe(200)
   })
 
-  test('succeeds on a node that has restored its values', async () => {
-    await using old = await start('old', { clusterKey: oldKey })
-    const dataDirectory = makeTempDirectory()
-    {
-      await using before = await NodeWithApi.start(
-        'kept',
-        [old],
-        {},
-        { clusterKey: oldKey, dataDirectory },
-      )
-      await before.node.settled()
-    }
+  test.for([
+    ['succeeds', 'its peer', 200],
+    ['fails', 'it', 503],
+  ] as const)(
+    '%s on a node with restored values if %s has a new key',
+    async ([, changed, status]) => {
+      const dataDirectory = makeTempDirectory()
+      {
+        await using old = await start('old', { clusterKey: oldKey })
+        await using before = await NodeWithApi.start(
+          'kept',
+          [old],
+          {},
+          { clusterKey: oldKey, dataDirectory },
+        )
+        await before.node.settled()
+      }
 
-    const peers = addressesOf(old)
-    await using restarted = await start('kept', { clusterKey: newKey, dataDirectory, peers })
-    await until(() => hasKeyAlarm(restarted) && restarted.node.hasJoined())
-    expect(await statusOf(restarted)).toBe(200)
-  })
+      const [ownKey, peerKey] = changed === 'it' ? [newKey, oldKey] : [oldKey, newKey]
+      await using peer = await start('peer', { clusterKey: peerKey })
+      const peers = addressesOf(peer)
+      await using restarted = await start('kept', { clusterKey: ownKey, dataDirectory, peers })
+      await until(() => hasKeyAlarm(restarted) && restarted.node.hasJoined())
+      expect(await statusOf(restarted)).toBe(status)
+    },
+  )
 })
 
 describe('isReady', () => {

@@ -96,7 +96,7 @@ describe('warnings of data loss', () => {
   test.each([
     ['unset', /deleted on all servers/],
     ['mwi unset', /Deletes .* on all servers/],
-    ['forget', /deletes the mailboxes/],
+    ['forget', /deletes the message counts/],
   ])('the help of %s says what it deletes', async (command, words) => {
     const { out } = await cli([...command.split(' '), '--help'])
     expect(out.replaceAll(/\s+/g, ' ')).toMatch(words)
