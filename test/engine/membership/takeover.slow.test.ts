@@ -95,8 +95,8 @@ describe.for(seeds)('another site (seed %i)', (seed) => {
     await setLamp(standby, 'RINGING')
     standby.node.standBy(false)
 
-    await waitUntil(cluster, () => lampOn(viewer) === 'RINGING', 4000)
-    await waitUntil(cluster, () => lampOn(standby) === 'RINGING', 1500)
+    // Each decides by itself, when it hears the other 2.5 heartbeats after the failed server.
+    await waitUntil(cluster, () => [viewer, standby].every((at) => lampOn(at) === 'RINGING'), 4000)
   })
 
   test('sees a snapshot from before a reboot, through a relay', async () => {
