@@ -1,5 +1,6 @@
 /** Tests with real Asterisks what users see when a node restarts, or a forgotten server returns. */
 import { beforeAll, describe, expect, test } from 'vitest'
+import type { MemberView } from '../../../src/engine/model/views.ts'
 import { Lan } from '../../support/lan.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { freepbx } from '../../support/pbx/freepbx.ts'
@@ -39,6 +40,11 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('two servers with F
           await expect.poll(() => server.device('MWI:200@default')).toBe('INUSE')
         }
       }
+      const readIncarnation = async (): Promise<number> => {
+        const members: MemberView[] = JSON.parse(await a.run('lampfield members --json'))
+        return members.find(({ name }) => name === 'pbx2')?.incarnation ?? 0
+      }
+      const forgottenIncarnation = await readIncarnation()
       await b.run(notifyMailboxCommand(count, 0, ['200-default']))
       await expectMessages()
 
@@ -51,6 +57,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('two servers with F
       if (absence === 'a partition') lan.plug(lan.hosts[1]!)
       else await b.run('systemctl start lampfield')
       await expectMessages()
+      // Only a higher number ends the `forget`, and that can take until the next heartbeat.
+      await expect.poll(readIncarnation).toBeGreaterThan(forgottenIncarnation)
     },
   )
 
