@@ -27,6 +27,9 @@ const overlapBoundMs = 10_000
  */
 export const farBoundMs = 16_000
 
+/** The same after a handshake that waited for a suspended machine, and so gave the longest timeout. */
+const stalledBoundMs = 61_000
+
 /**
  * The time after the last fault in which all failed servers are dropped, even after packet loss.
  * The README of `src/engine/membership/liveness` derives it.
@@ -67,6 +70,8 @@ interface Viewpoint {
   readonly lastContactAt?: number
   /** When a fault last hit a connection to the server before the node could measure it. */
   readonly interruptedAt?: number
+  /** The same for a connection whose handshake had waited for the server to resume. */
+  readonly stalledAt?: number
 }
 
 interface Period {
@@ -149,7 +154,12 @@ export class DropDeadlines {
 
   #choose(
     failedAt: number,
-    { runningSince = 0, lastContactAt = 0, interruptedAt = -Infinity }: Viewpoint,
+    {
+      runningSince = 0,
+      lastContactAt = 0,
+      interruptedAt = -Infinity,
+      stalledAt = -Infinity,
+    }: Viewpoint,
   ): Deadline {
     // For a node that starts or resumes after the failure, two faults overlap.
     const noticeableAt = Math.max(failedAt, runningSince)
@@ -165,6 +175,8 @@ export class DropDeadlines {
     wait.to += Math.max(0, ...restarts.map(({ from, to }) => to - from))
 
     if (failedAt < interruptedAt + farBoundMs) wait.to = Math.max(wait.to, failedAt + farBoundMs)
+    if (Math.abs(failedAt - stalledAt) < farBoundMs)
+      wait.to = Math.max(wait.to, failedAt + stalledBoundMs)
 
     const loss = this.#recentLoss(wait)
     if (loss === 0) return { kind: 'overlapping', at: wait.to }
