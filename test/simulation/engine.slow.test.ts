@@ -56,7 +56,7 @@ fullDescribe('the oracle of a LAN', () => {
       size: 3,
       onFault: (deadline, origin) => void (origin === 'random' && deadlines.push(deadline)),
     }
-    for (let seed = 101; seed <= 108; seed += 1) {
+    for (let seed = 101; seed <= 140; seed += 1) {
       const command = `npm run simulate -- 1 ${seed} --servers 3`
       await withRepeatCommand(simulateOneNetwork(seed, options), command)
     }
