@@ -233,16 +233,15 @@ lampfield keygen /var/lib/lampfield/.lampfield.key`)
   )
 
   fullTest.runIf(hasPrerequisites('root', 'ip', 'unshare', 'mount'))(
-    'correctly says that deletions reach a new cluster only through a merged data directory',
+    'correctly says that deletions reach a new cluster only through a merge',
     async (t) => {
-      const machines = new Lan(t, 2).hosts.map((host) => new Machine(t, host))
-      const [production, testSystem] = toTuple(2, machines)
+      const machines = new Lan(t, 3).hosts.map((host) => new Machine(t, host))
+      const [production, testSystem, merged] = toTuple(3, machines)
       await production.run(`lampfield keygen /etc/lampfield/cluster.key
 printf '[general]\\ncluster = office\\nkey_file = cluster.key\\n' >/etc/lampfield/lampfield.conf
 systemctl start lampfield; lampfield db put desk 1 real; lampfield db put desk 2 real`)
-      await testSystem.run(
-        'systemctl start lampfield; lampfield db put desk 1 x; lampfield db del desk 1',
-      )
+      await testSystem.run(`systemctl start lampfield
+lampfield db put desk 1 x; lampfield db del desk 1; lampfield db put desk 3 test`)
       const invitation = await production.run('lampfield invite')
 
       const joinEmptyScript = example('backup.md', 'lampfield join')
@@ -252,7 +251,12 @@ systemctl stop lampfield; systemctl start lampfield`)
 
       await testSystem.run(`systemctl stop lampfield; cd /var/lib/lampfield
 rm -r store; mv before-join-*/store store; systemctl start lampfield`)
-      await production.untilValuesAre({ 'desk/2': 'real' })
+      await production.untilValuesAre({ 'desk/1': 'real', 'desk/2': 'real', 'desk/3': 'test' })
+
+      await merged.run(`systemctl start lampfield; lampfield db put desk 1 x; lampfield db del desk 1
+lampfield join --merge <<<'${invitation}'
+systemctl stop lampfield; systemctl start lampfield`)
+      await production.untilValuesAre({ 'desk/2': 'real', 'desk/3': 'test' })
     },
   )
 })
