@@ -179,6 +179,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('three servers with
 
   test('a warm spare ignores a copy, and takes over when the main Asterisk dies', async () => {
     const mailboxOnB = (): Promise<string> => b.run('lampfield mwi get 100@default')
+    await a.run(notifyMailboxCommand(0, 1))
+    await expect.poll(mailboxOnB).toBe('0 new, 1 old')
     await c.run(`printf '[asterisk]\ncopy_of = ${a.name}\n' >>/etc/lampfield/lampfield.conf`)
     await c.run('systemctl restart lampfield')
     await until(async () => (await c.run('cat /var/log/lampfield')).includes('is a spare'))
@@ -188,7 +190,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('three servers with
     await c.run(notifyMailboxCommand(3, 0))
     await c.console('devstate change Custom:copied INUSE')
     await untilAllShow('Custom:copied', 'INUSE')
-    expect(await mailboxOnB()).toBe('0 new, 0 old')
+    expect(await mailboxOnB()).toBe('0 new, 1 old')
 
     await a.killAsterisk()
     await until(async () => (await c.run('cat /var/log/lampfield')).includes('this server count'))
