@@ -175,8 +175,9 @@ export class DropDeadlines {
     wait.to += Math.max(0, ...restarts.map(({ from, to }) => to - from))
 
     if (failedAt < interruptedAt + farBoundMs) wait.to = Math.max(wait.to, failedAt + farBoundMs)
-    if (Math.abs(failedAt - stalledAt) < farBoundMs)
+    if (Math.abs(failedAt - stalledAt) < farBoundMs) {
       wait.to = Math.max(wait.to, failedAt + stalledBoundMs)
+    }
 
     const loss = this.#recentLoss(wait)
     if (loss === 0) return { kind: 'overlapping', at: wait.to }
