@@ -29,7 +29,7 @@ jobs:
           fetch-depth: 0 # Some tests build earlier releases from the git history.
       - uses: actions/setup-node@v7
         with:
-          node-version: 24
+          node-version: 26
       # Ubuntu needs Debian's keys to unpack Debian systems.
       - run: sudo apt-get update && sudo apt-get install --yes debian-archive-keyring
       # The test servers run in Linux namespaces, which need root. Git refuses a checkout of another user.

@@ -1,5 +1,4 @@
 import type { Stream } from '@libp2p/interface'
-import { importLibrary } from '../harness/library.ts'
 import { retry, type Product } from './product.ts'
 
 const protocol = '/bench/1'
@@ -16,10 +15,7 @@ export const libp2pStream: Product = {
   supportsBursts: false,
   reportsFailure: false,
 
-  async join({ address, addresses, number, lampfield }, onValue) {
-    // Import Lampfield only for its polyfill of `Promise.withResolvers`, which libp2p needs and
-    // Node.js 20 lacks.
-    await importLibrary(lampfield)
+  async join({ address, addresses, number }, onValue) {
     const { createLibp2p } = await import('libp2p')
     const { tcp } = await import('@libp2p/tcp')
     const { noise } = await import('@libp2p/noise')

@@ -11,11 +11,11 @@ export const nats: Product = {
   encryption: 'TLS',
   storedBy: 'one server',
   files: { [executable]: 'nats-server' },
-  packages: ['nats'],
+  packages: ['@nats-io/transport-node', '@nats-io/kv'],
   supportsBursts: true,
   reportsFailure: false,
   describeVersion: () =>
-    `NATS JetStream ${programVersionOf(executable)} with nats.js ${packageVersionOf('nats')}`,
+    `NATS JetStream ${programVersionOf(executable)} with nats.js ${packageVersionOf('@nats-io/transport-node')}`,
 
   serve(participant) {
     const { certificate, key } = participant.tls
@@ -25,16 +25,15 @@ export const nats: Product = {
   },
 
   async join({ server, tls }, onValue) {
-    const { connect, StorageType } = await import('nats')
+    const { connect } = await import('@nats-io/transport-node')
+    const { Kvm } = await import('@nats-io/kv')
     const connection = await connect({
       servers: `${server}:${port}`,
       tls: { caFile: tls.certificate },
       // Otherwise the client captures a stack trace for every put.
       noAsyncTraces: true,
     })
-    const bucket = await connection
-      .jetstream()
-      .views.kv('state', { history: 1, storage: StorageType.Memory })
+    const bucket = await new Kvm(connection).create('state', { history: 1, storage: 'memory' })
 
     const watcher = await bucket.watch()
     void (async () => {

@@ -5,6 +5,7 @@
  */
 declare module '@automerge/*'
 declare module '@msgpack/*'
+declare module '@nats-io/*'
 declare module '@redis/*'
-declare module 'nats*'
+declare module '@y/*'
 declare module 'y-websocket*'

@@ -1,18 +1,17 @@
 import { readFileSync } from 'node:fs'
 import { createServer } from 'node:https'
-import { createRequire } from 'node:module'
 import { batchChanges, packageVersionOf, type Product } from './product.ts'
 
 const port = 1234
 
 /**
- * Benchmark adapter for y-websocket. Participants share one Y.Map through the server that ships
- * with y-websocket.
+ * Benchmark adapter for y-websocket. Participants share one Y.Map through its reference
+ * server, in the last version that works with Yjs 13.
  */
 export const yWebsocket: Product = {
   encryption: 'TLS',
   storedBy: 'one server',
-  packages: ['y-websocket'],
+  packages: ['y-websocket', '@y/websocket-server'],
   supportsBursts: true,
   reportsFailure: true,
   presenceIntervalMs: 15_000,
@@ -21,8 +20,7 @@ export const yWebsocket: Product = {
 
   async serve({ address, tls }) {
     const { WebSocketServer } = await import('ws')
-    // Load the server module with `require`, because it has no type declarations.
-    const { setupWSConnection } = createRequire(import.meta.url)('y-websocket/bin/utils')
+    const { setupWSConnection } = await import('@y/websocket-server/utils')
 
     const server = createServer({ cert: readFileSync(tls.certificate), key: readFileSync(tls.key) })
     new WebSocketServer({ server }).on('connection', setupWSConnection)

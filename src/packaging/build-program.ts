@@ -8,7 +8,6 @@ import { programBuildOptions } from './bundle.ts'
 const { interpreter, ...options } = parseArgs({
   options: {
     outdir: { type: 'string', default: 'dist/cli' },
-    target: { type: 'string' },
     sourcemap: { type: 'boolean' },
     interpreter: { type: 'string' },
   },

@@ -33,7 +33,7 @@ export function programBuildOptions(interpreter = '/usr/bin/env node'): BuildOpt
     splitting: true,
     platform: 'node',
     format: 'esm',
-    target: 'node20',
+    target: 'node26',
     external: ['classic-level'],
     banner: {
       js: `#!${interpreter}\nimport { createRequire } from 'node:module'; const require = createRequire(import.meta.url);`,

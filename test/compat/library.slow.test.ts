@@ -4,7 +4,12 @@
  * it only in a major release, and only if users gain by it.
  */
 import { execFileSync } from 'node:child_process'
-import { generateKeyPairSync, sign as signWith, verify as verifyWith } from 'node:crypto'
+import {
+  generateKeyPairSync,
+  sign as signWith,
+  verify as verifyWith,
+  type KeyObject,
+} from 'node:crypto'
 import { join } from 'node:path'
 import {
   createNode,
@@ -155,7 +160,7 @@ class OwnStorage implements Storage {
   async close(): Promise<void> {}
 }
 
-const keys = new Map<string, ReturnType<typeof generateKeyPairSync>>()
+const keys = new Map<string, Record<'publicKey' | 'privateKey', KeyObject>>()
 function ownIdentity(peerId: string): Identity {
   const pair = generateKeyPairSync('ed25519')
   keys.set(peerId, pair)

@@ -56,16 +56,16 @@ describe.runIf(hasPrerequisites('dpkg-deb', 'git'))('the build script', () => {
       [
         'another major version',
         pack('node-v22.1.0-linux-x64', 'a'),
-        'has Node.js 22, but the package needs Node.js 24',
+        'has Node.js 22, but the package needs Node.js 26',
       ],
       [
         'another architecture',
-        pack('node-v24.1.0-linux-arm64', 'a'),
+        pack('node-v26.1.0-linux-arm64', 'a'),
         'for linux-arm64, but this build needs linux-x64',
       ],
       [
         'another system',
-        pack('node-v24.1.0-darwin-x64', 'a'),
+        pack('node-v26.1.0-darwin-x64', 'a'),
         'for darwin-x64, but this build needs linux-x64',
       ],
       ['a file that is no archive', 'echo "Not found" >a', 'cannot be read as an official archive'],
@@ -85,7 +85,7 @@ describe.runIf(hasPrerequisites('dpkg-deb', 'git'))('the build script', () => {
       const [, folder] = /NODE_ARCHIVE=(\S+)\.tar/.exec(
         codeBlocksOf('src/packaging/README.md')[0]!.text,
       )!
-      const script = `cd src; ${pack(folder!, 'a (1)')}; ${pack('node-v24.1.0-linux-arm64', 'b')}
+      const script = `cd src; ${pack(folder!, 'a (1)')}; ${pack('node-v26.1.0-linux-arm64', 'b')}
         NODE_ARCHIVE='a (1):b' packaging/build arm64`
 
       expect(runInCheckout('', script).stderr).toMatch(/^npm@.* has the hash/m)

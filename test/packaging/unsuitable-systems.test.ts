@@ -23,17 +23,10 @@ describe('the launcher', () => {
   const { bin, scripts } = JSON.parse(read('package.json'))
   const launcherFiles = [bin.lampfield, 'src/app/cli/check-node.cjs']
 
-  /**
-   * Runs a command in a checkout whose Node.js claims to have the given version. Like the real
-   * versions, 21 and 22.0 to 22.2 lack `process.getBuiltinModule`.
-   */
+  /** Runs a command in a checkout whose Node.js claims to have the given version. */
   function runWithNode(version: string, command: string, bundle = 'console.log(process.argv[2])') {
     const checkout = mkdtempSync(join(directory, 'checkout-'))
-    const otherFiles = [
-      'package.json',
-      'src/app/cli/run-bundle.cjs',
-      'test/support/check-test-runner.cjs',
-    ]
+    const otherFiles = ['package.json', 'src/app/cli/run-bundle.cjs']
     for (const path of [...launcherFiles, ...otherFiles]) {
       cpSync(join(root, path), join(checkout, path))
     }
@@ -41,8 +34,7 @@ describe('the launcher', () => {
     writeFileSync(join(checkout, 'dist/cli/main.js'), bundle)
     writeFileSync(
       join(checkout, 'version.cjs'),
-      `Object.defineProperty(process.versions, 'node', { value: '${version}' })
-      if (${/^(21|22\.[0-2])\./.test(version)}) delete process.getBuiltinModule`,
+      `Object.defineProperty(process.versions, 'node', { value: '${version}' })`,
     )
 
     const { status, stdout, stderr } = spawnSync('sh', ['-c', command], {
@@ -55,56 +47,21 @@ describe('the launcher', () => {
 
   test.for([
     ['8.16.0', `${bin.lampfield} status`],
-    ['20.9.0', `${bin.lampfield} status`],
-    ['20.18.3', scripts.start],
-    ['18.20.4', scripts.build],
-    ['18.20.4', scripts.pretest],
+    ['20.19.0', `${bin.lampfield} status`],
+    ['25.9.0', scripts.start],
+    ['22.12.0', scripts.build],
+    ['24.24.0', scripts.pretest],
   ])('refuses Node.js %s in one sentence, in %s', ([version, command]) => {
     expect(runWithNode(version, command)).toEqual({
       status: 2,
       stdout: '',
       stderr: expect.stringMatching(
-        `^lampfield: Node.js 20.19 or later is needed, but this is ${version}: .*"npm run deb".*\n$`,
+        `^lampfield: Node.js 26 or later is needed, but this is ${version}: .*"npm run deb".*\n$`,
       ),
     })
   })
 
-  test.for(['21.7.3', '22.2.0'])(
-    'refuses the commands on Node.js %s, but not the build',
-    (version) => {
-      expect(runWithNode(version, `${bin.lampfield} --version`)).toEqual({
-        status: 2,
-        stdout: '',
-        stderr: expect.stringMatching(
-          `^lampfield: Node.js 22.12 or later is needed, but this is ${version}: .*\n$`,
-        ),
-      })
-      expect(runWithNode(version, scripts.build.split('&&')[0]).status).toBe(0)
-    },
-  )
-
-  test.for(['21.7.3', '22.11.0'])(
-    'refuses npm test on Node.js %s, where Vite does not load',
-    (version) => {
-      expect(runWithNode(version, scripts.pretest)).toEqual({
-        status: 2,
-        stdout: '',
-        stderr: expect.stringMatching(
-          `^lampfield: Node.js 22.12 .* this is ${version}: .*"npm ci".*\n$`,
-        ),
-      })
-    },
-  )
-
-  test.for(['20.19.0', '22.11.0', '22.12.0'])(
-    'allows npm test on Node.js %s if Vite loads',
-    (version) => {
-      const command = `ln -s '${root}/node_modules' . && ${scripts.pretest}`
-      expect(runWithNode(version, command)).toEqual({ status: 0, stdout: '', stderr: '' })
-    },
-  )
-
-  test.for(['20.19.0', '22.3.0', '100.0.0'])('accepts Node.js %s', (version) => {
+  test.for(['26.0.0', '100.0.0'])('accepts Node.js %s', (version) => {
     expect(runWithNode(version, `${bin.lampfield} status`)).toEqual({
       status: 0,
       stdout: 'status\n',
@@ -113,7 +70,7 @@ describe('the launcher', () => {
   })
 
   test('names the command that builds a checkout without dist', () => {
-    expect(runWithNode('22.12.0', `rm -r dist; ${bin.lampfield} status`)).toEqual({
+    expect(runWithNode('26.0.0', `rm -r dist; ${bin.lampfield} status`)).toEqual({
       status: 2,
       stdout: '',
       stderr: expect.stringMatching(
@@ -125,7 +82,7 @@ describe('the launcher', () => {
   test('behaves as if dist/cli/main.js had been run', () => {
     const bundle = 'console.log(process.argv[1]); await new Promise(() => {})'
 
-    expect(runWithNode('22.12.0', bin.lampfield, bundle)).toMatchObject({
+    expect(runWithNode('26.0.0', bin.lampfield, bundle)).toMatchObject({
       status: 13,
       stdout: expect.stringMatching(/\/dist\/cli\/main\.js\n$/),
     })

@@ -2,7 +2,6 @@
  * A script that runs the mDNS discovery of many nodes in one process, as if they were all connected
  * to each other. Its argument is the number of nodes. It prints a line once all have started.
  */
-import '../../src/engine/network/workarounds/compat-node-20.ts'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { start } from '@libp2p/interface'
 import type { MulticastDNSComponents } from '@libp2p/mdns'

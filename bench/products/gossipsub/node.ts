@@ -2,7 +2,6 @@
  * A plain libp2p node with gossipsub, as a baseline for Lampfield. Like Lampfield, it is bundled
  * with its dependencies, so that the startup times are comparable.
  */
-import '../../../src/engine/network/workarounds/compat-node-20.ts'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { gossipsub } from '@chainsafe/libp2p-gossipsub'
 import { noise } from '@libp2p/noise'

@@ -1,4 +1,4 @@
-import { execFileSync, fork } from 'node:child_process'
+import { fork } from 'node:child_process'
 import { join } from 'node:path'
 import {
   formatCount,
@@ -23,19 +23,14 @@ const calibration = { samples: 3, maxAttempts: 5 }
  * rare, and make each a single pause, which `task-meter.ts` can recognise. The steps of incremental
  * marking would pass for work of a host, and stall it for seconds.
  */
-function heapOptions(): string[] {
-  const options = [
-    '--no-incremental-marking',
-    '--initial-old-space-size=3000',
-    '--max-old-space-size=8000',
-    '--max-semi-space-size=64',
-  ]
-
-  // Without this, each 64 MB of buffers causes a full collection. Node.js 20 lacks the option.
-  const forBuffers = '--external-memory-accounted-in-global-limit'
-  const supported = execFileSync(process.execPath, ['--v8-options'], { encoding: 'utf8' })
-  return supported.includes(forBuffers) ? [...options, forBuffers] : options
-}
+const heapOptions = [
+  '--no-incremental-marking',
+  '--initial-old-space-size=3000',
+  '--max-old-space-size=8000',
+  '--max-semi-space-size=64',
+  // Without this, each 64 MB of buffers causes a full collection.
+  '--external-memory-accounted-in-global-limit',
+]
 
 const nodeCountsOf = ({ nodes = [25, 50, 100] }: Sizes): readonly number[] => nodes
 
@@ -132,7 +127,7 @@ async function emulate(
     join(import.meta.dirname, 'large-clusters/main.ts'),
     [JSON.stringify(emulation)],
     {
-      execArgv: [...process.execArgv, ...heapOptions()],
+      execArgv: [...process.execArgv, ...heapOptions],
     },
   )
 

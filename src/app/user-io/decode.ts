@@ -1,7 +1,6 @@
 /**
- * Decodes an import file or a request body in the encoding that its sender names. The decoder of
- * Node.js 20 is not used, because it reads Windows-1252 as Latin-1. The library's tables are large,
- * so code that every command loads uses `decodeUnicode` instead.
+ * Decodes an import file or a request body in the encoding that its sender names. The library's
+ * tables are large, so code that every command loads uses `decodeUnicode` instead.
  */
 import { getBOMEncoding, TextDecoder } from '@exodus/bytes/encoding.js'
 

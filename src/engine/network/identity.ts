@@ -2,14 +2,7 @@
  * Creates the two things that identify a node: the key pair with which it signs its messages, and
  * its default entity ID, which is one of the machine's MAC addresses.
  */
-import {
-  createPrivateKey,
-  createPublicKey,
-  generateKeyPairSync,
-  sign,
-  verify,
-  type KeyObject,
-} from 'node:crypto'
+import { createPublicKey, generateKeyPairSync, sign, verify, type KeyObject } from 'node:crypto'
 import { publicKeyFromRaw } from '@libp2p/crypto/keys'
 import { peerIdFromPublicKey, peerIdFromString } from '@libp2p/peer-id'
 import { readInterfaceTable } from './interfaces.ts'
@@ -71,19 +64,9 @@ export function createIdentity(): Identity {
   }
 }
 
-/**
- * Generates an Ed25519 private key.
- *
- * Workaround: a key object returned by `generateKeyPairSync` shares a lock with the job that
- * generated it, and Node.js 20 deadlocks if that job is garbage-collected during an export. A key
- * parsed from DER has its own lock.
- */
+/** Generates an Ed25519 private key. */
 export function generatePrivateKey(): KeyObject {
-  const { privateKey } = generateKeyPairSync('ed25519', {
-    privateKeyEncoding: { type: 'pkcs8', format: 'der' },
-    publicKeyEncoding: { type: 'spki', format: 'der' },
-  })
-  return createPrivateKey({ key: privateKey, type: 'pkcs8', format: 'der' })
+  return generateKeyPairSync('ed25519').privateKey
 }
 
 function extractPublicKey(peerId: string): KeyObject {

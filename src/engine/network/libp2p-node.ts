@@ -7,7 +7,6 @@
  * upgrade, check each one as described in `README.md`, and remove the workarounds that are no
  * longer needed.
  */
-import './workarounds/compat-node-20.ts'
 import { getCiphers } from 'node:crypto'
 import type { ListenOptions } from 'node:net'
 import type { gossipsub, GossipSub } from '@chainsafe/libp2p-gossipsub'

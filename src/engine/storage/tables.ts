@@ -130,7 +130,7 @@ async function runReadTest(directory: string, copyDirectory: string): Promise<Re
     const hasCrashed = crashSignals.includes(signal ?? '')
     if (hasCrashed || code === corruptionExitCode) return { kind: 'unreadable' }
 
-    const [reason = ''] = (stderr || signal || message).split('\n')
+    const [reason = ''] = (stderr?.toString() || signal || message).split('\n')
     return { kind: 'inconclusive', reason }
   } finally {
     await rm(copyDirectory, { recursive: true, force: true })

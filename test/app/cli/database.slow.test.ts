@@ -76,7 +76,9 @@ describe('db export', () => {
   test.each([['db export'], ['db show --json']])(
     '"%s" imports again unchanged, with any strings',
     async (command) => {
-      const values = Object.fromEntries(fc.sample(fc.tuple(sharedKey, sharedValue), 5000))
+      const values = Object.fromEntries(
+        await fc.sample(fc.tuple(sharedKey, sharedValue), { numRuns: 5000 }),
+      )
       await put(values)
       const { out } = await lampfield(...command.split(' '))
       await using other = await NodeWithApi.start('beta')

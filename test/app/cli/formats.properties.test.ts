@@ -18,10 +18,10 @@ describe('an invitation', () => {
     latest: fc.array(name),
   })
 
-  test('round-trips, wherever a mail program wraps it', () => {
+  test('round-trips, wherever a mail program wraps it', async () => {
     const lineBreaks = fc.constantFrom('', '\n', '\r\n\t', '\n> ', '=\r\n')
 
-    fc.assert(
+    await fc.assert(
       fc.property(
         invitations,
         fc.integer({ min: 1, max: 80 }),
@@ -37,8 +37,8 @@ describe('an invitation', () => {
     )
   })
 
-  test('is refused if any character is lost', () => {
-    fc.assert(
+  test('is refused if any character is lost', async () => {
+    await fc.assert(
       fc.property(invitations.map(encodeInvitation), fc.nat(), (line, position) => {
         const damaged = [...line].toSpliced(position % line.length, 1).join('')
         expect(() => decodeInvitation(damaged)).toThrow('nothing was changed')
@@ -57,8 +57,8 @@ describe('exported values', () => {
   test.for<[string, typeof formatCsv]>([
     ['CSV', formatCsv],
     ['JSON', (values) => JSON.stringify(values, undefined, 2)],
-  ])('are imported unchanged from %s', ([, write]) => {
-    fc.assert(
+  ])('are imported unchanged from %s', async ([, write]) => {
+    await fc.assert(
       fc.property(fc.array(value), (values) => {
         const rows: unknown[] = []
         readRows(decodeText(Buffer.from(write(values))), ({ line, item, ...row }) => rows.push(row))

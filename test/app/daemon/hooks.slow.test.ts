@@ -75,19 +75,21 @@ describe('on_change', () => {
     const peer = ['--peer', other.addresses()[0]!]
 
     const first = await server.start(...peer)
-    await expect.poll(server.readLines).toHaveLength(4)
+    await expect.poll(() => server.readLines()).toHaveLength(4)
     await server.runCli('set Custom:both NOT_INUSE')
     await server.runCli('set Custom:own BUSY')
-    await expect.poll(server.readLines).toContainEqual(expect.stringContaining('Custom:own'))
+    await expect
+      .poll(() => server.readLines())
+      .toContainEqual(expect.stringContaining('Custom:own'))
     await first.stop('SIGUSR2')
     const before = server.readLines().length
 
     await other.set('device_state', 'PJSIP/changes', 'BUSY')
     await other.unset('device_state', 'PJSIP/goes')
     const second = await server.start(...peer)
-    await expect.poll(server.readLines).toContain('PJSIP/goes INUSE>')
+    await expect.poll(() => server.readLines()).toContain('PJSIP/goes INUSE>')
     await server.runCli('set Custom:last BUSY')
-    await expect.poll(server.readLines).toContain('Custom:last >BUSY')
+    await expect.poll(() => server.readLines()).toContain('Custom:last >BUSY')
     expect(server.readLines().slice(before).sort()).toEqual([
       'Custom:last >BUSY',
       'PJSIP/changes INUSE>BUSY',
@@ -96,8 +98,8 @@ describe('on_change', () => {
 
     await second.stop()
     await server.start(...peer)
-    await expect.poll(server.readLines).toContain('Custom:last >BUSY initial')
-    await expect.poll(server.readLines).toContain('PJSIP/changes >BUSY initial')
+    await expect.poll(() => server.readLines()).toContain('Custom:last >BUSY initial')
+    await expect.poll(() => server.readLines()).toContain('PJSIP/changes >BUSY initial')
   })
 
   test.for(['SIGTERM', 'SIGKILL'] as const)(
@@ -120,7 +122,7 @@ describe('on_change', () => {
       )
       const peer = ['--peer', other.addresses()[0]!]
       const first = await server.start(...peer)
-      await expect.poll(server.readLines).toHaveLength(3)
+      await expect.poll(() => server.readLines()).toHaveLength(3)
       // A command gives the node time to save the switch.
       await server.runCli('check')
       await first.stop(signal)
@@ -151,16 +153,16 @@ describe('on_change', () => {
     const config = `[asterisk]\nmode = bridge\n${addresses}\n`
     const server = createServerWithHook(t, 'on_change', recordRunScript, config)
     const first = await server.start()
-    await expect.poll(server.readLines).toHaveLength(3)
+    await expect.poll(() => server.readLines()).toHaveLength(3)
     await server.runCli('set Custom:stored BUSY')
-    await expect.poll(server.readLines).toHaveLength(4)
+    await expect.poll(() => server.readLines()).toHaveLength(4)
     await first.stop('SIGTERM')
 
     asterisk.kill()
     asterisk.set('PJSIP/100', 'NOT_INUSE')
     asterisk.ownStates.delete('PJSIP/101')
     await server.start()
-    await expect.poll(server.readLines).toContain('Custom:stored >BUSY initial')
+    await expect.poll(() => server.readLines()).toContain('Custom:stored >BUSY initial')
     await asterisk.start()
 
     await expect
@@ -173,7 +175,7 @@ describe('on_change', () => {
     writeFileSync(join(server.data, 'hook-states'), '[["device_state Custom:door","INUSE"]]')
     await server.start()
 
-    await expect.poll(server.readLines).toEqual(['Custom:door INUSE>'])
+    await expect.poll(() => server.readLines()).toEqual(['Custom:door INUSE>'])
   })
 
   linuxTest(
@@ -200,7 +202,7 @@ describe('on_change', () => {
 
     await server.runCli('set Custom:a INUSE')
 
-    await expect.poll(node.log).toContain('it took longer than 1 s')
+    await expect.poll(() => node.log()).toContain('it took longer than 1 s')
     await expect.poll(() => server.readLines('jobs').map(isRunning)).toEqual([false])
   })
 
@@ -210,7 +212,9 @@ describe('on_change', () => {
 
     await server.runCli('set Custom:a INUSE')
 
-    await expect.poll(node.log).toContain('failed for device_state Custom:a: the door is stuck')
+    await expect
+      .poll(() => node.log())
+      .toContain('failed for device_state Custom:a: the door is stuck')
   })
 })
 
@@ -244,11 +248,11 @@ describe('on_alarm', () => {
     await fetch(`http://${address}/where/PJSIP/100`, {
       headers: { 'user-agent': 'asterisk-libcurl-agent/1.0' },
     })
-    await expect.poll(server.readLines).toEqual(['dialplan-refused begun'])
+    await expect.poll(() => server.readLines()).toEqual(['dialplan-refused begun'])
 
     await first.stop('SIGUSR2')
     await server.start('--http', address)
-    await expect.poll(server.readLines).toEqual(Array(2).fill('dialplan-refused begun'))
+    await expect.poll(() => server.readLines()).toEqual(Array(2).fill('dialplan-refused begun'))
   })
 
   test('mails the beginning and end of each alarm with the script in the manual', async (t) => {
@@ -300,11 +304,11 @@ describe('on_alarm', () => {
     await expect.poll(async () => (await server.runCli('asterisk status')).out).toContain('in step')
 
     asterisk.kill()
-    await expect.poll(server.readLines).toHaveLength(1)
+    await expect.poll(() => server.readLines()).toHaveLength(1)
     await asterisk.start()
 
     await expect
-      .poll(server.readLines)
+      .poll(() => server.readLines())
       .toEqual([
         expect.stringMatching(/^asterisk begun pbx1 Asterisk does not answer/),
         expect.stringMatching(/^asterisk over pbx1 Asterisk does not answer/),

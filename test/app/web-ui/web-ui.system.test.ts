@@ -146,9 +146,9 @@ describe('the web UI', () => {
       await page.locator(lampSelector('Custom:door')).waitFor()
       expect(await page.evaluate('document.documentElement.scrollWidth - innerWidth')).toBe(0)
       await page.evaluate(axe.source)
-      const { violations } = (await page.evaluate('axe.run()')) as {
+      const { violations } = await page.evaluate<{
         violations: { id: string; nodes: { html: string }[] }[]
-      }
+      }>('axe.run()')
       expect(violations.map(({ id, nodes }) => `${id}: ${nodes[0]?.html}`)).toEqual([])
       await page.close()
     }

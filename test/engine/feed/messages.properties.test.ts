@@ -83,15 +83,15 @@ describe('the wire format', () => {
     ['a sync request', SyncRequest, syncRequest],
     ['a sync response', SyncResponse, syncResponse],
     ['lasting values', LastingItems, list(fc.record({ channel: text, key: text, entry: text }))],
-  ])('round-trips %s', ([, codec, values]) => {
-    fc.assert(
+  ])('round-trips %s', async ([, codec, values]) => {
+    await fc.assert(
       fc.property(values, (value) => {
         expect(codec.decode(codec.encode(value))).toEqual(value)
       }),
     )
   })
 
-  test('round-trips an entry', () => {
+  test('round-trips an entry', async () => {
     const ttl = fc.record({ ms: fc.integer({ min: 1, max: maxTtlMs }), expiresAt: uint })
     const metadata = fc.record({
       writer: fc.string({ minLength: 12 }),
@@ -100,15 +100,15 @@ describe('the wire format', () => {
       isBound: flag,
     })
 
-    fc.assert(
+    await fc.assert(
       fc.property(fc.record({ value: json, time: uint, metadata: optional(metadata) }), (entry) => {
         expect(parseEntry(JSON.stringify(toEntryTuple(entry)))).toEqual(entry)
       }),
     )
   })
 
-  test('round-trips a range of superseded dots', () => {
-    fc.assert(
+  test('round-trips a range of superseded dots', async () => {
+    await fc.assert(
       fc.property(text, uint, fc.nat(), (writer, last, length) => {
         const range = { writer, first: last - length, last }
         expect(readDotRange(JSON.parse(JSON.stringify(toDotRangeTuple(range))))).toEqual(range)

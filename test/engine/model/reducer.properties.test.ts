@@ -50,8 +50,8 @@ describe('the order in which entries arrive does not matter (invariant 2)', () =
     ['maxReducer', maxReducer, tenths],
     ['minReducer', minReducer, tenths],
     ['unionReducer', unionReducer, fc.array(fc.nat(5))],
-  ])('to %s', ([, reducer, values]) => {
-    fc.assert(
+  ])('to %s', async ([, reducer, values]) => {
+    await fc.assert(
       fc.property(entriesInTwoOrders(values), ([entries, shuffled]) => {
         const state = stateAfter(reducer, entries)
 

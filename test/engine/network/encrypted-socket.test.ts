@@ -6,7 +6,6 @@ import {
   EncryptedSocket,
   encryptSocket,
 } from '../../../src/engine/network/encrypted-socket.ts'
-import '../../../src/engine/network/workarounds/compat-node-20.ts'
 
 const key = Uint8Array.from({ length: 32 }, (_, index) => index + 1)
 

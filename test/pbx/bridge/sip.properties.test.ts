@@ -17,11 +17,11 @@ const headers = fc
 const contentLengthHeader = (body: string) => ['content-length', String(Buffer.byteLength(body))]
 
 describe('a SIP message', () => {
-  test('round-trips as a request', () => {
+  test('round-trips as a request', async () => {
     const methods = fc.constantFrom('PUBLISH', 'MESSAGE', 'OPTIONS')
     const uris = fc.stringMatching(/^sip:[!-~]+$/)
 
-    fc.assert(
+    await fc.assert(
       fc.property(methods, uris, headers, anyString, (method, uri, headers, body) => {
         const parsed = parseSip(Buffer.from(formatSip(`${method} ${uri} SIP/2.0`, headers, body)))
         expect(parsed).toEqual({
@@ -34,10 +34,10 @@ describe('a SIP message', () => {
     )
   })
 
-  test('round-trips as a response', () => {
+  test('round-trips as a response', async () => {
     const statuses = fc.integer({ min: 100, max: 699 })
 
-    fc.assert(
+    await fc.assert(
       fc.property(statuses, headerValue, headers, anyString, (status, reason, headers, body) => {
         const parsed = parseSip(
           Buffer.from(formatSip(`SIP/2.0 ${status} ${reason}`, headers, body)),

@@ -3,8 +3,8 @@ import type { ClientRequest, RequestOptions } from 'node:http'
 import type { RequestOptions as AgentRequestOptions } from 'node:https'
 
 /**
- * Use this instead of importing `node:http`. An `import` evaluates all exports, and since Node.js
- * 22 the `WebSocket` export loads undici, which takes longer than a request and several megabytes.
+ * Use this instead of importing `node:http`. An `import` evaluates all exports, and the
+ * `WebSocket` export loads undici, which takes longer than a request and several megabytes.
  */
 export const http = process.getBuiltinModule('node:http')
 

@@ -218,7 +218,7 @@ export class EventStreams {
         )
         yield (
           (isLast ? this.#formatIdLine(position) : '') +
-            formatEventBlock({ type: 'snapshot', channel, values, names, more })
+          formatEventBlock({ type: 'snapshot', channel, values, names, more })
         )
         if (more) await sleep(this.clock, 0)
       }

@@ -173,10 +173,10 @@ type ThreeReplicas = [Replica, Replica, Replica]
  * Runs `check` on three replicas after each of 300 random histories of writes with skewed clocks,
  * syncs and lost disks.
  */
-function afterAnyHistory(
+async function afterAnyHistory(
   check: (...replicas: ThreeReplicas) => void,
   { prunes = false, hasEarlierReleases = false } = {},
-): void {
+): Promise<void> {
   const property = fc.property(fc.array(anyStep, { maxLength: 120, size: 'max' }), (steps) => {
     const replicas = [0, 1, 2].map((index) => new Replica(index, 0)) as ThreeReplicas
 
@@ -200,7 +200,7 @@ function afterAnyHistory(
     }
     check(...replicas)
   })
-  fc.assert(property, { numRuns: sizeAtLevel({ gate: 100, full: 300 }) })
+  await fc.assert(property, { numRuns: sizeAtLevel({ gate: 100, full: 300 }) })
 }
 
 function expectCommutative({ state: a }: Replica, { state: b }: Replica): void {
@@ -208,31 +208,31 @@ function expectCommutative({ state: a }: Replica, { state: b }: Replica): void {
 }
 
 describe('the merge of registers', () => {
-  test('is commutative', () => {
-    afterAnyHistory(expectCommutative)
+  test('is commutative', async () => {
+    await afterAnyHistory(expectCommutative)
   })
 
-  test('is associative', () => {
-    afterAnyHistory(({ state: a }, { state: b }, { state: c }) => {
+  test('is associative', async () => {
+    await afterAnyHistory(({ state: a }, { state: b }, { state: c }) => {
       expect(contentOf(join(join(a, b), c))).toEqual(contentOf(join(a, join(b, c))))
     })
   })
 
-  test('is idempotent', () => {
-    afterAnyHistory(({ state }) => {
+  test('is idempotent', async () => {
+    await afterAnyHistory(({ state }) => {
       expect(contentOf(merge(join(state), deltaOf(state)))).toEqual(contentOf(state))
     })
   })
 
   test.for([false, true])(
     'keeps the newest writes (with earlier releases: %s)',
-    (hasEarlierReleases) => {
+    async (hasEarlierReleases) => {
       const check = (...replicas: ThreeReplicas): void => {
         for (const { state, knownWrites } of replicas) {
           expect(valuesOf(state)).toEqual(keys.map((key) => expectedWinners(knownWrites, key)))
         }
       }
-      afterAnyHistory(check, { hasEarlierReleases })
+      await afterAnyHistory(check, { hasEarlierReleases })
     },
   )
 
@@ -266,12 +266,12 @@ describe('the merge of registers whose tombstones are pruned', () => {
   const afterPruning = (check: (...replicas: ThreeReplicas) => void) =>
     afterAnyHistory(check, { prunes: true })
 
-  test('is commutative', () => {
-    afterPruning(expectCommutative)
+  test('is commutative', async () => {
+    await afterPruning(expectCommutative)
   })
 
-  test('converges after two rounds of syncs', () => {
-    afterPruning((...replicas) => {
+  test('converges after two rounds of syncs', async () => {
+    await afterPruning((...replicas) => {
       for (const to of [...replicas, ...replicas]) {
         for (const from of replicas) to.syncFrom(from)
       }
@@ -281,8 +281,8 @@ describe('the merge of registers whose tombstones are pruned', () => {
     })
   })
 
-  test('never restores a value that is known to be superseded (invariant 12)', () => {
-    afterPruning((...replicas) => {
+  test('never restores a value that is known to be superseded (invariant 12)', async () => {
+    await afterPruning((...replicas) => {
       for (const { state, superseded } of replicas) {
         const storedVersions = keys.flatMap((key) => state.get(key))
         expect(storedVersions.filter((version) => superseded.has(version))).toEqual([])
@@ -290,9 +290,9 @@ describe('the merge of registers whose tombstones are pruned', () => {
     })
   })
 
-  test('keeps the newest write, unless that is a pruned tombstone (invariant 13)', () => {
+  test('keeps the newest write, unless that is a pruned tombstone (invariant 13)', async () => {
     let olderWrites = 0
-    afterPruning((...replicas) => {
+    await afterPruning((...replicas) => {
       for (const { state, knownWrites } of replicas) {
         for (const key of keys) {
           const newest = expectedWinners(knownWrites, key)
