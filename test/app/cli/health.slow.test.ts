@@ -5,6 +5,7 @@
 import { mkdtempSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { PassThrough } from 'node:stream'
+import { text } from 'node:stream/consumers'
 import { setTimeout } from 'node:timers/promises'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { printSuccess } from '../../../src/app/setup/asterisk/dialog.ts'
@@ -167,7 +168,7 @@ describe('the severity of a condition', () => {
     const output = new PassThrough()
     const plan = { pbx: {}, findings: { notes: [] } } as unknown as SetupPlan
     printSuccess(output, plan, await readClusterReport(served.client))
-    expect(String(output.read())).toContain(lines)
+    expect(await text(output.end())).toContain(lines)
   })
 
   test('is shown by the banners of the web UI', async () => {
