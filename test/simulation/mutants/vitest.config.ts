@@ -24,6 +24,8 @@ const config: ViteUserConfig = defineConfig({
     include: ['test/engine/**/*.test.ts'],
     exclude: ['**/*.system.test.ts'],
     testTimeout: 4_500_000,
+    // The key of a cached module omits the mutation, so each run would get the first mutant.
+    fsModuleCache: false,
   },
 })
 
