@@ -66,3 +66,23 @@ test('a leader keeps its quorum when other servers return from short outages', a
 
   expect(lapses).toEqual([])
 })
+
+test('nobody suspects a healthy server when another returns from a short outage', async () => {
+  const { cluster, leader, others } = await startServers(1)
+  const suspected: string[] = []
+  let returning = ''
+  leader.node.addEventListener('member', ({ detail: { name, to } }) => {
+    if (name !== returning && to === 'suspect') suspected.push(`${name} after ${returning}`)
+  })
+
+  // Old bytes and accusations are still on their way, and the connections end one by one.
+  for (const [index, { name }] of others.entries()) {
+    returning = name
+    cluster.hub.partition([name])
+    await cluster.pass(1800 + 100 * index)
+    cluster.hub.heal()
+    await cluster.pass(5000)
+  }
+
+  expect(suspected).toEqual([])
+})
