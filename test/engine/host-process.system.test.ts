@@ -329,10 +329,9 @@ describe('a peer is found by its name without getent', () => {
   test('under the permission model of Node.js', async (t) => {
     const [localHost, remoteHost] = createHosts(t, 2)
     writeEtcFiles(t, localHost, { hosts: '10.77.0.2 other.example\n' })
-    const flags = process.allowedNodeEnvironmentFlags
     const nodeFlags = [
-      flags.has('--permission') ? '--permission' : '--experimental-permission',
-      ...(flags.has('--allow-net') ? ['--allow-net'] : []),
+      '--permission',
+      '--allow-net',
       `--allow-fs-read=${root}/*`,
       `--allow-fs-read=${sharedKeyFile()}`,
       '--no-warnings',

@@ -18,13 +18,13 @@ describe('under the permission model of Node.js', () => {
       await node.start()
       console.log(node.get('device_state', 'Custom:night'))
       await node.stop()`
-    const supportedFlags = process.allowedNodeEnvironmentFlags
     // /etc/alpine-release must be readable, because the loader of LevelDB's native addon checks for
     // it.
     const readable = [join(import.meta.dirname, '../..'), directory, '/etc/alpine-release']
     const flags = [
-      supportedFlags.has('--permission') ? '--permission' : '--experimental-permission',
-      ...['--allow-addons', '--allow-net'].filter((flag) => supportedFlags.has(flag)),
+      '--permission',
+      '--allow-addons',
+      '--allow-net',
       ...readable.map((path) => `--allow-fs-read=${path}`),
       `--allow-fs-write=${directory}`,
     ]
