@@ -67,7 +67,7 @@ test('a leader keeps its quorum when other servers return from short outages', a
   expect(lapses).toEqual([])
 })
 
-test('nobody suspects a healthy server when another returns from a short outage', async () => {
+test('a returning server accuses nobody for the connections that ended in its outage', async () => {
   const { cluster, leader, others } = await startServers(1)
   const suspected: string[] = []
   let returning = ''
@@ -75,11 +75,11 @@ test('nobody suspects a healthy server when another returns from a short outage'
     if (name !== returning && to === 'suspect') suspected.push(`${name} after ${returning}`)
   })
 
-  // Old bytes and accusations are still on their way, and the connections end one by one.
+  // The others have closed their connections by then, but their older bytes arrive first.
   for (const [index, { name }] of others.entries()) {
     returning = name
     cluster.hub.partition([name])
-    await cluster.pass(1800 + 100 * index)
+    await cluster.pass(2800 + 50 * index)
     cluster.hub.heal()
     await cluster.pass(5000)
   }
