@@ -39,11 +39,13 @@ interface Response {
   readonly partMs?: number
   /** How long the response takes to arrive. */
   readonly delayMs?: number
+  /** How long the rest of each turn of the event loop takes. */
+  readonly turnMs?: number
 }
 
 /** Reads a response that has arrived as a whole. The clock moves only as `Response` says. */
 async function countPartsPerTurn(response: Response): Promise<number[]> {
-  const { parts, partBytes, partMs = 0, delayMs = 0 } = response
+  const { parts, partBytes, partMs = 0, delayMs = 0, turnMs = 0 } = response
   const client = await startNode()
   const server = await startNode()
   const connection = await client.dial(server.getMultiaddrs())
@@ -73,7 +75,10 @@ async function countPartsPerTurn(response: Response): Promise<number[]> {
     if (isNewTurn) {
       isNewTurn = false
       counts.push(0)
-      void setImmediate().then(() => (isNewTurn = true))
+      void setImmediate().then(() => {
+        isNewTurn = true
+        now += turnMs
+      })
     }
     counts[counts.length - 1]! += 1
     now += partMs
@@ -88,6 +93,12 @@ describe('reading a sync response', () => {
 
   test('yields after 16 ms if small parts are slow to apply', async () => {
     expect(await countPartsPerTurn({ parts: 10, partBytes: 100, partMs: 5 })).toEqual([4, 4, 2])
+  })
+
+  test('gets half of the time of a busy event loop, but still yields for each 16 kB', async () => {
+    const busy = { parts: 30, partMs: 5, turnMs: 48 }
+    expect(await countPartsPerTurn({ ...busy, partBytes: 100 })).toEqual([4, 10, 10, 6])
+    expect(await countPartsPerTurn({ ...busy, partBytes: 2000 })).toEqual([4, 9, 9, 8])
   })
 
   test('does not yield within a short response that was slow to arrive', async () => {
