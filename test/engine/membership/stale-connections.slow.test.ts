@@ -29,6 +29,24 @@ describe('a connection on which gossip stops while syncs work', () => {
     }
     expect([...brokenPeers]).toEqual([])
   })
+
+  // Real sockets do this at 400 kbit/s: a long sync fills the link, and the acks arrive first.
+  test('is kept while slow acks show that the link is full', async () => {
+    const cluster = new FaithfulCluster({ seed: 1 })
+    const [branch] = await addServers(cluster, 2)
+    await cluster.pass(3000)
+
+    const handlers = branch.network.handlers!
+    const onDisconnect = vi.fn(handlers.onDisconnect)
+    branch.network.handlers = {
+      ...handlers,
+      onDisconnect,
+      onMessage: () => false,
+      onGreeting: (peer, isAck) => handlers.onGreeting!(peer, isAck, isAck ? 2000 : undefined),
+    }
+    await cluster.pass(30_000)
+    expect(onDisconnect).not.toHaveBeenCalled()
+  })
 })
 
 describe('a connection that has closed while gossipsub opened its stream', () => {
