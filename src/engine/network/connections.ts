@@ -87,13 +87,17 @@ export class Connections {
 
   /**
    * Handles a connection on which a request has timed out. If the peer has more than one
-   * connection, closes all of them, so that the peer is redialled.
+   * connection, closes all of them, so that the peer is redialled. A connection that has acknowledged a
+   * ping meanwhile is kept, because the request has only waited behind a long transfer.
    *
    * Workaround: simultaneous dials create two connections to one peer. The failure detector
    * normally closes a connection that has stopped working, but cannot notice the problem while
    * heartbeats arrive on the second connection.
    */
   closeStalled(stalled: Connection): void {
+    const lastAckAt = this.#states.get(stalled)?.pinger.lastAckAt ?? Number.NEGATIVE_INFINITY
+    if (performance.now() < lastAckAt + limits.stepTimeoutMs) return
+
     const connections = this.node.getConnections(stalled.remotePeer)
     const isStallMasked = connections.length > 1 && connections.includes(stalled)
     if (isStallMasked) for (const connection of connections) this.close(connection)

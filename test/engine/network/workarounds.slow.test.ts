@@ -17,6 +17,7 @@ import { createLibp2p } from 'libp2p'
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { systemClock } from '../../../src/engine/basics/clock.ts'
 import { silentLog } from '../../../src/engine/basics/log.ts'
+import { ackPings } from '../../../src/engine/network/pings.ts'
 import { Connections } from '../../../src/engine/network/connections.ts'
 import { GossipTopic } from '../../../src/engine/network/gossip-topic.ts'
 import { createIdentity } from '../../../src/engine/network/identity.ts'
@@ -339,6 +340,22 @@ describe('a libp2p node', () => {
     a.connections.closeStalled(connection)
 
     await expect.poll(() => a.topic.isNeighbour(b.id), { timeout: 10_000 }).toBe(false)
+  })
+
+  test('keeps a connection that acknowledges pings, although a request has timed out', async () => {
+    const { a, b, connection } = await startPair()
+    await b.node.handle('/ping', (stream) => ackPings(stream, telemetry, () => {}))
+    await a.connections.flush(0)
+    await connect(a, b)
+
+    a.connections.closeStalled(connection)
+    expect(connection.status).toBe('open')
+
+    const later = performance.now() + limits.stepTimeoutMs
+    const clock = vi.spyOn(performance, 'now').mockReturnValue(later)
+    a.connections.closeStalled(connection)
+    clock.mockRestore()
+    expect(connection.status).not.toBe('open')
   })
 
   test('gives up a connection that the peer has replaced', async () => {
