@@ -30,6 +30,23 @@ describe('a connection on which gossip stops while syncs work', () => {
     expect([...brokenPeers]).toEqual([])
   })
 
+  test('is replaced after a failover to a slower line', async () => {
+    const cluster = new FaithfulCluster({ seed: 1 })
+    const link = cluster.hub.line(['server2'], { roundTripMs: 40 })
+    const [, branch] = await cluster.add(2, { peers: ['server1'] })
+    await cluster.pass(10_000)
+    link.delayMs = 600
+    link.forgotten = { at: cluster.clock.now(), resets: 'up' }
+    await cluster.pass(30_000)
+    expect(branch.node.members().map(({ status }) => status)).toContain('alive')
+
+    const handlers = branch.network.handlers!
+    const onDisconnect = vi.fn(handlers.onDisconnect)
+    branch.network.handlers = { ...handlers, onDisconnect, onMessage: () => false }
+    await cluster.pass(30_000)
+    expect(onDisconnect).toHaveBeenCalled()
+  })
+
   // Real sockets do this at 400 kbit/s: a long sync fills the link, and the acks arrive first.
   test('is kept while slow acks show that the link is full', async () => {
     const cluster = new FaithfulCluster({ seed: 1 })
