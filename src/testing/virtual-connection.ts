@@ -6,7 +6,7 @@ import type { NetworkHandlers } from '../engine/network/network.ts'
 import type { GossipMessage } from './virtual-lan.ts'
 import type { TcpSocket } from './virtual-tcp.ts'
 
-const messageBytes = { openStream: 50, ping: 1 }
+const messageBytes = { openStream: 50, resetStream: 12, ping: 1 }
 
 /**
  * A stream sends its data in frames. Its flow-control window is the most of one response that other
@@ -48,13 +48,20 @@ interface Frame {
   readonly item?: ResponseItem
 }
 
+/** The stream of one request, as its responder sees it. */
+interface ResponseStream {
+  readonly push: (item: ResponseItem | undefined) => void
+  /** Set when the responder learns that the requester has stopped reading. */
+  isReset: boolean
+}
+
 /** @internal The response to a request, which arrives in parts. */
 export interface PendingResponse {
   /** The items that have arrived, and have not been read yet. */
   readonly inbox: ResponseItem[]
   /** Resolves when the next item arrives. */
   waitForItem(): Promise<void>
-  /** Stops watching for a timeout and for the end of the connection. */
+  /** Stops reading. If the response is incomplete, the responder is told not to send the rest. */
   close(): void
 }
 
@@ -120,10 +127,12 @@ export class Connection {
     const inbox: ResponseItem[] = []
     let wake: (() => void) | undefined
     let lastFrameAt = clock.now()
+    let stage: 'opening' | 'reading' | 'over' = 'opening'
     const push = (item: ResponseItem | undefined): void => {
       lastFrameAt = clock.now()
       if (item === undefined) return
 
+      if (item === 'end') stage = 'over'
       inbox.push(item)
       wake?.()
     }
@@ -143,7 +152,12 @@ export class Connection {
     let cancelTimeout = clock.after(limits.stepTimeoutMs, failIfIdle)
 
     this.closeListeners.add(onClose)
-    this.#openStream(() => socket.send(data.length, 'other', () => remote.#respond(data, push)))
+    const stream: ResponseStream = { push, isReset: false }
+    this.#openStream(() => {
+      if (stage === 'over') return
+      stage = 'reading'
+      socket.send(data.length, 'other', () => remote.#respond(data, stream))
+    })
 
     return {
       inbox,
@@ -151,23 +165,27 @@ export class Connection {
       close: () => {
         cancelTimeout()
         this.closeListeners.delete(onClose)
+        if (stage === 'reading') {
+          socket.send(messageBytes.resetStream, 'other', () => (stream.isReset = true))
+        }
+        stage = 'over'
       },
     }
   }
 
-  #respond(data: Uint8Array, push: (item: ResponseItem | undefined) => void): void {
+  #respond(data: Uint8Array, stream: ResponseStream): void {
     const { socket } = this
     const frames = this.#createResponse(data)
     let bytesInFlight = 0
 
     const fillWindow = (): void => {
-      while (bytesInFlight < streamBytes.window && socket.isOpen) {
+      while (bytesInFlight < streamBytes.window && socket.isOpen && !stream.isReset) {
         const { done, value: frame } = frames.next()
         if (done === true) return
 
         bytesInFlight += frame.bytes
         socket.send(frame.bytes, 'other', () => {
-          push(frame.item)
+          stream.push(frame.item)
           const wasFull = bytesInFlight >= streamBytes.window
           bytesInFlight -= frame.bytes
           if (wasFull) socket.path.from.run(fillWindow)
