@@ -3,7 +3,7 @@
  * noise and multiplexed with yamux.
  *
  * In this folder, a comment marked "Workaround" explains what would fail without the code below it.
- * These comments were verified against libp2p 3.6.2, gossipsub 17.2.9 and yamux 8.0.3. After an
+ * These comments were verified against libp2p 3.6.2, gossipsub 17.2.9 and yamux 8.0.16. After an
  * upgrade, check each one as described in `README.md`, and remove the workarounds that are no
  * longer needed.
  */

@@ -8,7 +8,6 @@ import { byteStream } from '@libp2p/utils'
 import type { Log } from '../basics/log.ts'
 import { hostOf } from './address.ts'
 import { encryptSocket } from './encrypted-socket.ts'
-import { withJoinedWrites } from './workarounds/fewer-writes.ts'
 import { limits } from './limits.ts'
 
 /**
@@ -50,7 +49,7 @@ export function createPrivateNetwork(
 
   return {
     async protect(connection) {
-      const socket = withJoinedWrites(connection as MultiaddrConnection)
+      const socket = connection as MultiaddrConnection
       if (socket.direction === 'outbound') {
         await writeKeyId(socket, firstKey.id)
         return encryptSocket(socket, firstKey.secret)
