@@ -345,7 +345,9 @@ describe('db import', () => {
       const { out, err } = await runImport(createCsv(count))
       expect(out).toBe(`imported ${format(count)} values\n`)
       expect(err).toBe(progress.join(''))
-      await other.node.until(() => other.node.snapshot('shared_db').size === count)
+      // The condition runs after each part of a sync, so it must not copy the values.
+      await other.node.until(() => other.node.channels().some(({ keys }) => keys === count))
+      expect(other.node.snapshot('shared_db').size).toBe(count)
       expect(other.node.get('shared_db', `n/${count - 1}`)).toBe(`${count - 1}`)
     },
   )
