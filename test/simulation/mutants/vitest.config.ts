@@ -23,6 +23,7 @@ const config: ViteUserConfig = defineConfig({
   test: {
     include: ['test/engine/**/*.test.ts'],
     exclude: ['**/*.system.test.ts'],
+    globalSetup: join(import.meta.dirname, '../../support/home.ts'),
     testTimeout: 4_500_000,
     // The key of a cached module omits the mutation, so each run would get the first mutant.
     fsModuleCache: false,
