@@ -250,9 +250,7 @@ fullDescribe('an isolated server', () => {
       [/peer address pbx\.invalid:4001[^]*the host name resolves/, ['--peer', 'pbx.invalid'], 1],
       [
         /the peer address has the wrong port/,
-        // The key is fixed, because the diagnosis depends on the garbage to which it decrypts the
-        // HTTP response. About one key in twenty only gets "No server answers at the peer address".
-        ['--key-file', keyFile, '--http', '127.0.0.1:8090', '--peer', '127.0.0.1:8090'],
+        ['--http', '127.0.0.1:8090', '--peer', '127.0.0.1:8090'],
         1,
       ],
       [
