@@ -143,6 +143,23 @@ describe('gossip', () => {
     expect(stream.writeBufferLength).toBeLessThanOrEqual(4_000_000)
   })
 
+  test('resumes in both directions after that buffer has overflowed', async () => {
+    const { a, b, connection } = await startPair()
+    const stream = connection.streams.find(isOutboundGossip)!
+    for (let count = 0; count < 6; count += 1) publish(a, 1_000_000)
+    await expect.poll(() => stream.status).toBe('aborted')
+
+    // Messages are lost until the new streams are open.
+    const exchangeMessages = (): boolean[] => {
+      for (const peer of [a, b]) publish(peer)
+      return [a, b].map(({ received }) => received.some(({ length }) => length === 16))
+    }
+    await expect.poll(exchangeMessages, { timeout: 10_000 }).toEqual([true, true])
+    for (const { received } of [a, b]) received.length = 0
+    await expect.poll(exchangeMessages, { timeout: 10_000 }).toEqual([true, true])
+    expect(connection.status).toBe('open')
+  })
+
   test('survives an oversized message', async () => {
     const { a, b } = await startPair()
     const publishOversized = async (): Promise<void> => publish(a, 2_100_000)

@@ -8,7 +8,13 @@
  * call succeeds.
  */
 import type { GossipSubComponents } from '@chainsafe/libp2p-gossipsub'
-import type { Connection, PeerId, Stream, Topology } from '@libp2p/interface'
+import {
+  StreamBufferError,
+  type Connection,
+  type PeerId,
+  type Stream,
+  type Topology,
+} from '@libp2p/interface'
 import type { Telemetry } from '../../basics/telemetry.ts'
 import { decorate } from './decorate.ts'
 import { limits } from '../limits.ts'
@@ -110,8 +116,11 @@ export class GossipStreams {
       if (stream.status !== 'open') throw new Error('the stream has closed')
 
       this.#pendingStreams.set(connection, stream)
-      stream.addEventListener('close', () => {
+      stream.addEventListener('close', ({ error }) => {
         if (this.#pendingStreams.get(connection) === stream) this.#pendingStreams.delete(connection)
+        // Workaround: gossipsub does not replace a stream whose send buffer has overflowed. The peer
+        // then closes its own stream too, and opens it again when the new one arrives.
+        if (error instanceof StreamBufferError) this.#offerToGossipsub(connection)
       })
       this.#offerToGossipsub(connection)
     } catch (error) {
