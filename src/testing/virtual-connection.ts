@@ -80,7 +80,6 @@ export class Connection {
   onAuthenticated: (() => void) | undefined
   readonly openedAt: number
   #hasPingStream = false
-  #lastAckAt = Number.NEGATIVE_INFINITY
 
   constructor(
     readonly owner: ConnectionOwner,
@@ -112,7 +111,6 @@ export class Connection {
     socket.send(messageBytes.ping, 'other', () => {
       remote.owner.handlers?.onGreeting?.(owner.peer, false)
       remote.socket.send(messageBytes.ping, 'other', () => {
-        this.#lastAckAt = clock.now()
         owner.handlers?.onGreeting?.(remote.owner.peer, true, clock.now() - sentAt)
         onAck?.()
       })
@@ -146,7 +144,7 @@ export class Connection {
       }
       push(new LampfieldError('peer-unreachable', 'no answer'))
       // A second connection would hide the stall from the failure detector.
-      const isStalled = clock.now() >= this.#lastAckAt + limits.stepTimeoutMs
+      const isStalled = clock.now() >= this.lastDataAt + limits.exchangeTimeoutMs
       if (isStalled && peer.connections.length > 1) this.owner.disconnect(peer.id)
     }
     let cancelTimeout = clock.after(limits.stepTimeoutMs, failIfIdle)

@@ -34,7 +34,7 @@ const suites: Suite[] = [
   { flags: '--lasting --mixed', simulate: simulateLasting, options: mixed, gate: 1, full: 8 },
   { flags: '--joins', simulate: simulateJoins, gate: 3, full: 32 },
   { flags: '--joins --mixed', simulate: simulateJoins, options: mixed, gate: 1, full: 12 },
-  { flags: '--transfers', simulate: simulateTransfers, gate: 3, full: 20, regressions: [8_300_003, 8_500_004] },
+  { flags: '--transfers', simulate: simulateTransfers, gate: 3, full: 20, regressions: [8_300_003, 8_500_004, 9_500_022, 9_500_026] },
   { flags: '--scenes', simulate: simulateRareScenarios, gate: 1, full: 5 },
 ]
 

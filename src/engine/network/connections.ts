@@ -3,7 +3,7 @@
  * disconnected peers from libp2p's peer store.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Connection, PeerId } from '@libp2p/interface'
+import type { Connection, MultiaddrConnection, PeerId } from '@libp2p/interface'
 import { peerIdFromString } from '@libp2p/peer-id'
 import type { Telemetry } from '../basics/telemetry.ts'
 import type { Libp2pNode } from './libp2p-node.ts'
@@ -24,6 +24,11 @@ export class Connections {
   readonly #states = new WeakMap<Connection, ConnectionState>()
   /** Parsed IDs of the connected peers, cached so that each ping does not have to decode one. */
   readonly #peerIds = new Map<string, PeerId>()
+  /**
+   * When bytes last arrived on each connection. A connection does not expose its socket, so the key
+   * is the `timeline` object that the two share.
+   */
+  readonly #lastDataAt = new WeakMap<Connection['timeline'], number>()
 
   /** Must be called before the libp2p node starts, so that no connection event is missed. */
   constructor(
@@ -52,6 +57,11 @@ export class Connections {
     node.addEventListener('peer:discovery', ({ detail: { id } }) =>
       this.#schedulePeerRecordDeletion(id),
     )
+  }
+
+  /** Records that bytes have arrived on the socket of a connection. */
+  onData(socket: MultiaddrConnection): void {
+    this.#lastDataAt.set(socket.timeline, performance.now())
   }
 
   findByPeer(peer: string): Connection | undefined {
@@ -87,16 +97,17 @@ export class Connections {
 
   /**
    * Handles a connection on which a request has timed out. If the peer has more than one
-   * connection, closes all of them, so that the peer is redialled. A connection that has acknowledged a
-   * ping meanwhile is kept, because the request has only waited behind a long transfer.
+   * connection, closes all of them, so that the peer is redialled. A connection on which bytes
+   * still arrive is kept, because the request has only waited behind a long transfer.
    *
    * Workaround: simultaneous dials create two connections to one peer. The failure detector
    * normally closes a connection that has stopped working, but cannot notice the problem while
    * heartbeats arrive on the second connection.
    */
   closeStalled(stalled: Connection): void {
-    const lastAckAt = this.#states.get(stalled)?.pinger.lastAckAt ?? Number.NEGATIVE_INFINITY
-    if (performance.now() < lastAckAt + limits.stepTimeoutMs) return
+    // Use a shorter time than the request's timeout, because the stall can begin after the request.
+    const lastDataAt = this.#lastDataAt.get(stalled.timeline) ?? Number.NEGATIVE_INFINITY
+    if (performance.now() < lastDataAt + limits.exchangeTimeoutMs) return
 
     const connections = this.node.getConnections(stalled.remotePeer)
     const isStallMasked = connections.length > 1 && connections.includes(stalled)

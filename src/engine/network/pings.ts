@@ -10,7 +10,6 @@ import { limits } from './limits.ts'
 export class Pinger {
   /** Round-trip time of the last acknowledged ping. */
   roundTripMs: number | undefined
-  lastAckAt: number = Number.NEGATIVE_INFINITY
   /**
    * The stream that carries the pings. It is reused, because opening a stream costs as much as
    * twenty pings.
@@ -50,8 +49,7 @@ export class Pinger {
 
       stream.addEventListener('message', ({ data }) => {
         for (const { sentAt, resolve } of this.#unackedPings.splice(0, data.byteLength)) {
-          this.lastAckAt = performance.now()
-          this.roundTripMs = this.lastAckAt - sentAt
+          this.roundTripMs = performance.now() - sentAt
           this.onAck(this.roundTripMs)
           resolve()
         }

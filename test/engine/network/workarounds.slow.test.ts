@@ -7,7 +7,7 @@ import net, { type AddressInfo } from 'node:net'
 import { pipeline } from 'node:stream'
 import { gossipsub } from '@chainsafe/libp2p-gossipsub'
 import { identify } from '@libp2p/identify'
-import { type Connection, type Stream } from '@libp2p/interface'
+import type { Connection, ConnectionGater, MultiaddrConnection, Stream } from '@libp2p/interface'
 import { noise } from '@libp2p/noise'
 import { tcp } from '@libp2p/tcp'
 import { yamux } from '@libp2p/yamux'
@@ -17,7 +17,6 @@ import { createLibp2p } from 'libp2p'
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { systemClock } from '../../../src/engine/basics/clock.ts'
 import { silentLog } from '../../../src/engine/basics/log.ts'
-import { ackPings } from '../../../src/engine/network/pings.ts'
 import { Connections } from '../../../src/engine/network/connections.ts'
 import { GossipTopic } from '../../../src/engine/network/gossip-topic.ts'
 import { createIdentity } from '../../../src/engine/network/identity.ts'
@@ -41,13 +40,17 @@ afterEach(() => {
 const clusterKeys = [new Uint8Array(32)]
 const privateNetwork = createPrivateNetwork(clusterKeys, silentLog, () => {})
 
-async function createNode(pubsub = gossipsub(), addresses = listen): Promise<Libp2pNode> {
+async function createNode(
+  pubsub = gossipsub(),
+  addresses = listen,
+  gater: ConnectionGater = {},
+): Promise<Libp2pNode> {
   const node = await createLibp2pNode({
     identity: createIdentity(),
     listen: addresses,
     pubsub,
     mdns: undefined,
-    gater: {},
+    gater,
     privateNetwork,
     telemetry,
   })
@@ -65,11 +68,19 @@ interface Peer {
   readonly topic: GossipTopic
   readonly connections: Connections
   readonly received: Uint8Array[]
+  /** The sockets of the peer's own dials, oldest first. */
+  readonly sockets: MultiaddrConnection[]
 }
 
 async function startPeer(cluster = 'ours', pubsub?: ReturnType<typeof gossipsub>): Promise<Peer> {
   const topic = new GossipTopic(cluster, telemetry)
-  const node = await createNode(pubsub ?? topic.createService())
+  const sockets: MultiaddrConnection[] = []
+  const node = await createNode(pubsub ?? topic.createService(), listen, {
+    denyOutboundUpgradedConnection(_, socket) {
+      sockets.push(socket)
+      return false
+    },
+  })
   const connections = new Connections(node, '/ping', telemetry, () => {})
   const received: Uint8Array[] = []
   topic.listen(node, connections, {
@@ -83,7 +94,7 @@ async function startPeer(cluster = 'ours', pubsub?: ReturnType<typeof gossipsub>
 
   await node.start()
   node.services.pubsub.subscribe(cluster)
-  return { id: node.peerId.toString(), node, topic, connections, received }
+  return { id: node.peerId.toString(), node, topic, connections, received, sockets }
 }
 
 /**
@@ -359,17 +370,18 @@ describe('a libp2p node', () => {
     await expect.poll(() => a.topic.isNeighbour(b.id), { timeout: 10_000 }).toBe(false)
   })
 
-  test('keeps a connection that acknowledges pings, although a request has timed out', async () => {
+  test('keeps a connection on which bytes arrive, although a request has timed out', async () => {
     const { a, b, connection } = await startPair()
-    await b.node.handle('/ping', (stream) => ackPings(stream, telemetry, () => {}))
-    await a.connections.flush(0)
     await connect(a, b)
+    const [ownSocket, otherSocket] = a.sockets
 
+    a.connections.onData(ownSocket!)
     a.connections.closeStalled(connection)
     expect(connection.status).toBe('open')
 
-    const later = performance.now() + limits.stepTimeoutMs
+    const later = performance.now() + limits.exchangeTimeoutMs
     const clock = vi.spyOn(performance, 'now').mockReturnValue(later)
+    a.connections.onData(otherSocket!)
     a.connections.closeStalled(connection)
     clock.mockRestore()
     expect(connection.status).not.toBe('open')
