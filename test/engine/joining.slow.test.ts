@@ -90,6 +90,38 @@ describe('invariant 12: a replaced value is never shown', () => {
   )
 })
 
+describe('invariant 19: a restarted server is ready only with the value that it has missed', () => {
+  test('if its first sync breaks, and the next handshake is slow', async () => {
+    const cluster = new FaithfulCluster({ seed: 1 })
+    const [source, author, late] = await cluster.add(3, { channels })
+    await cluster.pass(10_000)
+    await late.stop()
+    await author.node.set(db, 'site/mode', 'night')
+    await cluster.pass(1000)
+    await author.stop()
+
+    await late.start()
+    const { node, network } = late
+    let isBroken = false
+    interruptSync(late, 3, () => {
+      network.disconnect(source.node.peer)
+      cluster.hub.partition([late.name])
+      isBroken = true
+    })
+    await cluster.waitFor(() => isBroken)
+    await cluster.pass(100)
+
+    // These are the first bytes of the handshake.
+    network.handlers!.onData!(source.node.peer)
+    await cluster.pass(200)
+    expect(node.isReady()).toBe(false)
+
+    cluster.hub.heal()
+    await cluster.waitFor(() => node.isReady())
+    expect(node.get(db, 'site/mode')).toBe('night')
+  })
+})
+
 describe('invariant 19: a new server of a branch is ready only with all 10,000 values', () => {
   test.for([
     { roundTripMs: 60, peers: ['server1'] },
