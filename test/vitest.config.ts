@@ -33,7 +33,7 @@ const fullLevelOnly = isFullLevel
  */
 const longSimulations = [
   'test/simulation/{engine,everyday}.slow.test.ts',
-  'test/engine/rolling-update.slow.test.ts',
+  'test/engine/runtime/rolling-update.slow.test.ts',
   'test/engine/membership/{convergence,large-clusters,silent-servers,sites}.slow.test.ts',
   'test/engine/replication/{lasting,lasting-cost}.slow.test.ts',
 ]
