@@ -279,12 +279,28 @@ describe('db import --replace', () => {
 
     expect(await replace(withRows(15))).toMatchObject({
       code: 2,
-      err: expect.stringMatching(/seems to be cut off.* add --allow-shrink/),
+      err: expect.stringMatching(/would delete 15 of 30 values.* add --allow-shrink/),
     })
     expect((await replace(withRows(28))).out).toContain('deleted 2 values')
 
     const confirmed = await runImport(withRows(5), 'cidname', '--replace', '--allow-shrink')
     expect(confirmed.out).toContain('deleted 23 values')
+  })
+
+  test('refuses a file of the same length whose keys have lost their leading zeros', async () => {
+    const withPrefix = (prefix: string): string =>
+      ['key,value', ...Array.from({ length: 30 }, (_, index) => `${prefix}${index},Name`)].join('\n')
+    await replace(withPrefix('030555'))
+    const imported = sharedValues()
+
+    expect(await replace(withPrefix('30555'))).toMatchObject({
+      code: 2,
+      err: expect.stringContaining('would delete 30 of 30 values, such as cidname/030555'),
+    })
+    expect(sharedValues()).toEqual(imported)
+
+    const confirmed = await runImport(withPrefix('30555'), 'cidname', '--replace', '--allow-shrink')
+    expect(confirmed.out).toContain('deleted 30 values')
   })
 
   test('writes only the differences, deletions last', async () => {

@@ -5,15 +5,15 @@
 import type { DatabaseValue } from '../../api/schemas.ts'
 import type { UnreadableContact } from './row.ts'
 
-/** A family may shrink by this share, or by `ordinaryLossCount` values, without raising suspicion. */
+/** An import may delete this share of a family, or `ordinaryLossCount` values, without confirmation. */
 const ordinaryLossRatio = 0.1
 const ordinaryLossCount = 10
 
 /** Limits the work for a cell of long text. Three formatted phone numbers have fewer groups. */
 const maxDigitGroups = 20
 
-export const isUnusualLoss = (oldCount: number, newCount: number): boolean =>
-  oldCount - newCount > Math.max(ordinaryLossCount, ordinaryLossRatio * oldCount)
+export const isUnusualLoss = (deletedCount: number, oldCount: number): boolean =>
+  deletedCount > Math.max(ordinaryLossCount, ordinaryLossRatio * oldCount)
 
 /**
  * Returns the `existing` values that are not `imported` and may belong to an unreadable contact,
