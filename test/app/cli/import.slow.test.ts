@@ -90,6 +90,14 @@ describe('db import of other encodings', () => {
     expect(err).not.toContain('--encoding')
   })
 
+  test('a refusal names the encoding of the byte-order mark, which overrides the option', async () => {
+    const appended = Buffer.from('a/3,M\xfcller\n', 'latin1')
+    const content = Buffer.concat([Buffer.from(`\ufeff${inUtf8}`), appended])
+
+    const { err } = await runImport(content, '--encoding', 'windows-1252')
+    expect(err).toContain('line 4 is not UTF-8: correct or remove that line. A byte-order mark')
+  })
+
   test('a replacement character in a UTF-8 file is a character like any other', async () => {
     await runImport('key,value\na/1,Zo\ufffd\n')
     expect(sharedValues()).toEqual({ 'a/1': 'Zo\ufffd' })
@@ -289,7 +297,9 @@ describe('db import --replace', () => {
 
   test('refuses a file of the same length whose keys have lost their leading zeros', async () => {
     const withPrefix = (prefix: string): string =>
-      ['key,value', ...Array.from({ length: 30 }, (_, index) => `${prefix}${index},Name`)].join('\n')
+      ['key,value', ...Array.from({ length: 30 }, (_, index) => `${prefix}${index},Name`)].join(
+        '\n',
+      )
     await replace(withPrefix('030555'))
     const imported = sharedValues()
 
