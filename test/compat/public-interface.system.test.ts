@@ -23,16 +23,8 @@ const runProgram = async (program: string, ...args: readonly string[]): Promise<
 const captureAll = (text: string, pattern: RegExp): string[] =>
   [...text.matchAll(pattern)].map(([, name]) => name!)
 
-/** The members of `Node` that release 2.0 left out of its types and its manual. */
-const hiddenMembers = `cleanUp readiness isCaughtUp monitor idleComponents runInBackground reportBug
-  isForgottenWithSelf ownerOf nameOf timeOfWinner missingServers departedServers`.split(/\s+/)
-
-const removedOnPurpose = new Set([
-  // This field was always true.
-  'Node.keyed',
-  'get /api/v1/node keyed',
-  ...hiddenMembers.map((member) => `Node.${member}`),
-])
+/** The names that the change log lists as removed since the last release. */
+const removedOnPurpose = new Set<string>()
 
 /**
  * Asserts that the first list contains every name in the other lists. `minCount` guards against

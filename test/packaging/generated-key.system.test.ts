@@ -109,6 +109,9 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       await second.run('systemctl restart lampfield')
       await expectAgreement(first, second)
 
+      for (const machine of [first, second]) {
+        await machine.install(await buildDebianPackageOf(revisions['3.0']))
+      }
       await first.install(await currentPackage())
       await expectAgreement(first, second)
       await first.reboot()

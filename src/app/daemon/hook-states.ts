@@ -7,7 +7,6 @@ import { join } from 'node:path'
 import type { Log } from '../../engine/basics/log.ts'
 import { systemFiles } from '../../pbx/bridge/storage/files.ts'
 import { Journal } from '../../pbx/bridge/storage/journal.ts'
-import { RestartFile } from '../../pbx/bridge/storage/restart-file.ts'
 
 /** The flags in the journal. Unlike the ID of a key, a flag has no space. */
 const flags = { known: 'known', initialRunsDue: 'initial-runs-due' }
@@ -16,8 +15,6 @@ const failureMessage = 'on_change will miss the changes that happen while this n
 
 export class HookStates {
   readonly #journal: Journal
-  /** The file in which release 2.0 saves the states, for a planned restart only. */
-  readonly #restartFile: RestartFile<readonly (readonly [id: string, ...states: string[]])[]>
 
   constructor(dataDirectory: string, log: Log) {
     let hasWarned = false
@@ -29,11 +26,6 @@ export class HookStates {
         if (!hasWarned) log.warn(`${failureMessage}: ${message}`)
         hasWarned = true
       },
-    })
-    this.#restartFile = new RestartFile({
-      path: join(dataDirectory, 'hook-states'),
-      describeFailure: () => failureMessage,
-      log,
     })
   }
 
@@ -47,12 +39,8 @@ export class HookStates {
     return this.#journal.has(flags.initialRunsDue)
   }
 
-  async load(): Promise<void> {
-    await this.#journal.load()
-    await this.#restartFile.consume((tuples) => {
-      this.reset(new Map())
-      for (const [id, ...states] of tuples) this.set(id, states)
-    })
+  load(): Promise<void> {
+    return this.#journal.load()
   }
 
   ids(): string[] {

@@ -170,14 +170,6 @@ describe('on_change', () => {
       .toEqual(['Custom:door >INUSE initial', 'PJSIP/100 INUSE>NOT_INUSE', 'PJSIP/101 INUSE>'])
   })
 
-  test('continues from the states that release 2.0 has saved for a restart', async (t) => {
-    const server = createServerWithHook(t, 'on_change', recordRunScript)
-    writeFileSync(join(server.data, 'hook-states'), '[["device_state Custom:door","INUSE"]]')
-    await server.start()
-
-    await expect.poll(() => server.readLines()).toEqual(['Custom:door INUSE>'])
-  })
-
   linuxTest(
     'can leave a background job, which blocks neither the next hook nor a stop',
     async (t) => {

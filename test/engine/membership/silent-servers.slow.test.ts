@@ -18,7 +18,7 @@ describe('two servers on a LAN', () => {
     expect(spies.map(({ mock }) => mock.calls.length).sort((a, b) => a - b)).toEqual([5, 50])
   })
 
-  test.for(['current', '2.0'] as const)(
+  test.for(['current', '3.0'] as const)(
     'drop each other within 3 s of a partition, if one runs the %s release',
     async (release) => {
       for (const seed of seedsAtLevel({ gate: 5, full: 50 })) {

@@ -42,7 +42,7 @@ async function startServer(
 ) {
   const defaults = { entityId: entityIdOf(cluster.servers.length + 1) }
   const server = new VirtualServer(cluster, name, { ...defaults, ...options })
-  if (isEarlierRelease) server.release = await libraryOf('2.0')
+  if (isEarlierRelease) server.release = await libraryOf('3.0')
   cluster.servers.push(server)
   await server.start()
   await cluster.pass(1 + 1000 * cluster.random())
@@ -147,7 +147,7 @@ describe.for([
   ['no server', []],
   ['the branch', ['branch']],
   ['the pair', ['active', 'standby']],
-] as const)('with release 2.0 on %s, no lamp of a pair changes', ([, earlier]) => {
+] as const)('with release 3.0 on %s, no lamp of a pair changes', ([, earlier]) => {
   test.for(seeds)('in a planned restart (seed %i)', async (seed) => {
     const cluster = createCluster(seed)
     const { standby, active, branch } = await startPairAndBranch(cluster, earlier)
