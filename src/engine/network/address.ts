@@ -153,7 +153,6 @@ export function sortRemoteFirst(
 interface ListenOptions {
   readonly listen: readonly string[]
   readonly dataDirectory?: string
-  readonly hasSecondPort?: boolean
 }
 
 /**
@@ -161,11 +160,7 @@ interface ListenOptions {
  * fallbacks in case another program is using a port. Port 0 is first replaced by a port derived
  * from the data directory, so that other nodes can find this node again after a restart.
  */
-export function listenCandidates({
-  listen,
-  dataDirectory,
-  hasSecondPort,
-}: ListenOptions): string[][] {
+export function listenCandidates({ listen, dataDirectory }: ListenOptions): string[][] {
   if (!dataDirectory) {
     return listen.length > 0
       ? [[...listen]]
@@ -180,15 +175,7 @@ export function listenCandidates({
     return [withDirectoryPort, [...listen]]
   }
 
-  const candidates = [
-    wildcardAddresses(defaultPort),
-    wildcardAddresses(directoryPort),
-    wildcardAddresses(0),
-  ]
-  // The firewall rules of an old installation may allow only the port of its data directory.
-  return hasSecondPort === true
-    ? [wildcardAddresses(defaultPort, directoryPort), ...candidates]
-    : candidates
+  return [defaultPort, directoryPort, 0].map(wildcardAddresses)
 }
 
 function portOfDirectory(directory: string): number {
@@ -196,6 +183,6 @@ function portOfDirectory(directory: string): number {
   return dataDirectoryPortRange.first + (digest.readUInt32LE() % dataDirectoryPortRange.count)
 }
 
-function wildcardAddresses(...ports: readonly number[]): string[] {
-  return ports.flatMap((port) => [`/ip4/0.0.0.0/tcp/${port}`, `/ip6/::/tcp/${port}`])
+function wildcardAddresses(port: number): string[] {
+  return [`/ip4/0.0.0.0/tcp/${port}`, `/ip6/::/tcp/${port}`]
 }

@@ -188,12 +188,6 @@ on_change = /bin/no-such-program`
     expect(errorMessagesOf(`[general]\n${line}`)).toEqual([expect.stringMatching(message)])
   })
 
-  test('warns of the admit line that packages before 2.0 have written', () => {
-    const { errors, warnings } = parseConfig('[general]\nadmit = known')
-    expect(errors).toEqual([])
-    expect(warnings).toMatchObject([{ sentence: expect.stringContaining('remove the line') }])
-  })
-
   test.for(['[general]\nlisten = ,', '[general]\nsubscribe_event =', '[hooks]\npattern = ,'])(
     'refuses the empty list %j, whose default is not empty',
     (text) => {

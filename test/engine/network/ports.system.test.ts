@@ -1,22 +1,20 @@
 /** Checks that a node listens only on TCP ports that the administrator knows about. */
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { bundle, bundleRevision } from '../../support/bundle.ts'
 import { createHosts } from '../../support/lan.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
-import { example } from '../../support/manual-pages.ts'
-import { revisions } from '../../support/releases.ts'
+import { lastRelease, revisions } from '../../support/releases.ts'
 import { until } from '../../support/wait.ts'
 
 const directory = makeTempDirectory()
 const currentProgram = await bundle('src/app/cli/main.ts')
 
 /** Starts a daemon on a host and stops it again. Returns its listening TCP ports and its log. */
-async function startAndListPorts(program: string, host: string, ...flags: readonly string[]) {
-  const start = [process.execPath, program, 'start', '--data-dir', join(directory, host), ...flags]
+async function startAndListPorts(program: string, host: string) {
+  const start = [process.execPath, program, 'start', '--data-dir', join(directory, host)]
   const node = spawn('ip', ['netns', 'exec', host, ...start], {
     stdio: ['ignore', 'pipe', 'inherit'],
   })
@@ -48,23 +46,15 @@ describe('the number of listening ports', () => {
   )
 
   test.runIf(hasPrerequisites('root', 'ip'))(
-    'stays two for a data directory of 0.5.0, until one is closed as the manual describes',
+    'is one for a data directory of 0.5.0 too, also after a downgrade',
     async (t) => {
       const [host] = createHosts(t, 1)
       const before = await startAndListPorts(await bundleRevision(revisions['0.5']), host)
       expect(before.ports).toHaveLength(2)
 
-      for (let start = 0; start < 2; start++) {
-        const { ports, log } = await startAndListPorts(currentProgram, host)
-        expect(ports).toEqual(before.ports)
-        expect(log).toContain(`listens on TCP port 4001 and ${ports[1]} for other nodes`)
+      for (const program of [currentProgram, await bundleRevision(revisions[lastRelease])]) {
+        expect((await startAndListPorts(program, host)).ports).toEqual([4001])
       }
-
-      const config = join(directory, 'lampfield.conf')
-      writeFileSync(config, example('upgrade.md', 'listen = '))
-      expect((await startAndListPorts(currentProgram, host, '--config', config)).ports).toEqual([
-        4001,
-      ])
     },
   )
 })

@@ -10,7 +10,7 @@ import { hasInvalidByte, stripQuotes } from '../../../engine/model/text.ts'
 import { LampfieldError } from '../../../engine/model/error.ts'
 import { parseConf, type ConfEntry, type ConfigProblem } from './conf-file.ts'
 import type { RawValue, Setting } from './setting-builders.ts'
-import { removedSettings, settingDefinitions, type Settings } from './settings.ts'
+import { settingDefinitions, type Settings } from './settings.ts'
 import { isWindows } from '../../user-io/platform.ts'
 
 /**
@@ -258,8 +258,6 @@ function readEntries(
         source,
         sentence: `peers is not a setting, so this line has no effect: write peer = ${value}`,
       })
-    } else if (removedSettings[`${section}.${key}`] !== undefined) {
-      warnings.push({ source, sentence: removedSettings[`${section}.${key}`]! })
     } else if (key !== 'type' || value.toLowerCase() !== 'event_channel') {
       const [unknownName, validNames] =
         knownKeys.length > 0

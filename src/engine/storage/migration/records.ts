@@ -6,8 +6,7 @@
  *
  * - Up to 0.4, a lasting value had no dot. A new dot would bring back a value that the cluster has
  *   deleted.
- * - Up to 0.5, a store had no `cluster` record, and no `ports` record, so its node keeps listening
- *   on a second port. Release 0.2 used only that port, and firewall rules may allow no other.
+ * - Up to 0.5, a store had no `cluster` record.
  */
 
 type Tuple = readonly unknown[]
