@@ -114,7 +114,7 @@ if (cluster.isPrimary) {
 
   const slots = defineChannel({ name: 'slots', value: isFiniteNumber, reducer: sumReducer })
   const counts = defineChannel({ name: 'counts', value: isFiniteNumber, lasting: true })
-  const node = createNode({ channels: [slots, counts], ...options })
+  const node = createNode({ cluster: 'lampfield', channels: [slots, counts], ...options })
   await node.start()
   await node.set(slots, 'free', 10)
   const starts = (node.get(counts, 'starts') ?? 0) + 1

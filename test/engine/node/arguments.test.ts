@@ -72,9 +72,26 @@ describe('the arguments of the library', () => {
     expect(() => createNode({ listen: [] })).toThrow(invalidArgumentError(/^listen is empty/))
   })
 
+  test('must name the cluster if other programs of the account could share its own channels', () => {
+    const channel = defineChannel({ name: 'calls', value: isFiniteNumber })
+    const expectedError = invalidArgumentError(/must name its cluster.*cluster: 'lampfield'/)
+    expect(() => createNode({ channels: ['mwi', channel] })).toThrow(expectedError)
+    expect(() => createNode({ channels: [{ channel, publish: false }] })).toThrow(expectedError)
+
+    for (const options of [
+      { cluster: 'lampfield' },
+      { clusterKey: 'a'.repeat(64) },
+      { mdns: false },
+      { channels: ['shared_db', { channel: 'mwi', publish: false }] },
+    ] as const) {
+      expect(() => createNode({ channels: [channel], ...options })).not.toThrow()
+    }
+  })
+
   test('cause no warning for persistent: false without a data directory', () => {
     const warnings = collectWarnings()
     createNode({
+      cluster: 'shop',
       channels: [defineChannel({ name: 'calls', value: isFiniteNumber, persistent: false })],
     })
     expect(warnings).toEqual([])

@@ -380,8 +380,8 @@ describe('a channel defined by the application', () => {
     const warnings: string[] = []
     const onWarning = ({ message }: Error): void => void warnings.push(message)
     process.on('warning', onWarning)
-    createNode({ channels: [persistentChannel, 'device_state'] })
-    createNode({ channels: [persistentChannel], dataDirectory: '/nowhere' })
+    createNode({ cluster: 'shop', channels: [persistentChannel, 'device_state'] })
+    createNode({ cluster: 'shop', channels: [persistentChannel], dataDirectory: '/nowhere' })
     await new Promise((resolve) => setImmediate(resolve))
     process.off('warning', onWarning)
     expect(warnings).toEqual([expect.stringMatching(/saved.*dataDirectory/)])
