@@ -80,57 +80,6 @@ describe('explain', () => {
     expect(out).not.toContain('different numbers')
   })
 
-  test('prints the commands that clear the leftovers of a deleted extension, as check does', async () => {
-    await using alpha = await NodeWithApi.start('alpha')
-    await using beta = await NodeWithApi.start('beta', [alpha])
-    const ask = async (...args: string[]): Promise<string> =>
-      (await cli([...args, '--data-dir', alpha.directory])).out
-    await beta.node.set('mwi', '103@default', { newMessages: 0, oldMessages: 0 }, { time: 0 })
-    await beta.node.set('device_state', 'PJSIP/103', 'NOT_INUSE')
-    await alpha.node.set('device_state', 'PJSIP/103', 'NOT_INUSE')
-    await alpha.node.set('device_state', 'Custom:DND103', 'BUSY')
-    await alpha.node.set('mwi', '103@default', { newMessages: 1, oldMessages: 0 })
-    await expect.poll(() => ask('check')).toContain('different numbers')
-    expect(await ask('check')).not.toContain('deleted')
-    await alpha.node.unset('device_state', 'PJSIP/103')
-    const [clearLampCommand, clearMailboxCommand] = [
-      'asterisk -rx "database del DND 103"; asterisk -rx "devstate change Custom:DND103 UNAVAILABLE"',
-      'lampfield mwi set 103@default 0 0',
-    ]
-    expect((await ask('check')).match(/(?<=deleted on alpha, run there: ).*/g)).toEqual([
-      clearLampCommand,
-      clearMailboxCommand,
-    ])
-    expect([await ask('explain', 'Custom:DND103'), await ask('explain', '103@default')]).toEqual(
-      [clearLampCommand, clearMailboxCommand].map((command) => expect.stringContaining(command)),
-    )
-    await ask(...clearMailboxCommand.split(' ').slice(1))
-    await alpha.node.set('device_state', 'Custom:DND103', 'UNAVAILABLE')
-    expect(await ask('check')).not.toContain('deleted')
-  })
-
-  test('suspects no deleted extension while its server reports no devices, nor does check', async () => {
-    await using alpha = await NodeWithApi.start('alpha')
-    await using beta = await NodeWithApi.start('beta', [alpha])
-    const ask = async (...args: string[]): Promise<string> =>
-      (await cli([...args, '--data-dir', alpha.directory])).out
-    await beta.node.set('mwi', '103@default', { newMessages: 0, oldMessages: 0 }, { time: 0 })
-    await beta.node.set('device_state', 'PJSIP/103', 'NOT_INUSE')
-    await alpha.node.set('device_state', 'PJSIP/200', 'NOT_INUSE')
-    await alpha.node.set('mwi', '103@default', { newMessages: 1, oldMessages: 0 })
-    await expect.poll(() => ask('check')).toContain('deleted')
-
-    await alpha.node.unset('device_state', 'PJSIP/200')
-
-    expect(await ask('check')).not.toContain('deleted')
-    expect(await ask('explain', '103@default')).not.toContain('deleted')
-
-    // A device that was set by hand remains while Asterisk is down.
-    await alpha.node.set('device_state', 'Custom:door', 'INUSE')
-    alpha.node.introduce(() => ({ asterisk: 'silent' }))
-    await expect.poll(() => ask('check')).not.toContain('deleted')
-  })
-
   test('finds a mailbox by the name under which it is listed', async () => {
     await using alpha = await NodeWithApi.start('alpha')
     await alpha.node.set('mwi', '104@default', { newMessages: 3, oldMessages: 0 })

@@ -448,17 +448,15 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
     })
 
     fullTest(
-      'the commands suggested by check clear the lamp and AstDB key of a deleted extension',
+      'the commands of the manual clear the lamp and AstDB key of a deleted extension',
       async () => {
         await b.console('database put DND 110 YES')
         await b.console('devstate change Custom:DND110 BUSY')
-        const commands = async (): Promise<string | undefined> =>
-          /run there: (.*)/.exec(await b.run('lampfield check || true'))?.[1]
-        await expect.poll(commands).toBeDefined()
+        await expect.poll(() => a.run('lampfield get Custom:DND110')).toBe('BUSY')
 
-        await b.run((await commands())!)
+        await b.run(example('troubleshooting.md', 'database del DND'))
         expect(await b.console('database show DND')).not.toContain('/DND/110')
-        await expect.poll(commands).toBeUndefined()
+        await expect.poll(() => a.run('lampfield get Custom:DND110')).not.toBe('BUSY')
       },
     )
 

@@ -311,14 +311,11 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
       },
     )
 
-    fullTest(
-      'the stale lamp of a deleted extension is corrected without a note from check',
-      async () => {
-        await a.console('devstate change Custom:DND103 BUSY')
-        await expectLamps('Custom:DND103', 'UNAVAILABLE')
-        await expect.poll(() => a.run('lampfield check || true')).toMatch(/agrees\nall agree$/)
-      },
-    )
+    fullTest('the stale lamp of a deleted extension is corrected, and check passes', async () => {
+      await a.console('devstate change Custom:DND103 BUSY')
+      await expectLamps('Custom:DND103', 'UNAVAILABLE')
+      await expect.poll(() => a.run('lampfield check || true')).toMatch(/agrees\nall agree$/)
+    })
 
     fullTest('call forwarding replicates across a reboot of either server', async () => {
       await phone(a, 104).dial('*72101')

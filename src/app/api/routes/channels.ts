@@ -4,7 +4,6 @@
  */
 import type { Node } from '../../../engine/node/node.ts'
 import { findBuiltInChannel } from '../../../pbx/states/built-in-channels.ts'
-import { findLeftoverStateWarnings } from '../inspection/leftovers.ts'
 import { findDuplicatePhonesWarning } from '../inspection/duplicate-phones.ts'
 import { collectEntries } from '../inspection/read-entries.ts'
 import type * as schemas from '../schemas.ts'
@@ -39,7 +38,7 @@ export function channelHandlers({ node, history }: RouteDependencies) {
     },
 
     explain: ({ params, query }) =>
-      explainWithNotes(node, query.channel, resolveKey(node, query.channel, params['*'])),
+      explainWithNote(node, query.channel, resolveKey(node, query.channel, params['*'])),
 
     getHistory({ params, query }) {
       const name = resolveKey(node, query.channel, params['*'])
@@ -59,19 +58,13 @@ function isMember(node: Node, server: string): boolean {
   return names.some((name) => name.toLowerCase() === server.toLowerCase())
 }
 
-async function explainWithNotes(
-  node: Node,
-  channel: string,
-  key: string,
-): Promise<schemas.Explanation> {
+function explainWithNote(node: Node, channel: string, key: string): schemas.Explanation {
   const explanation = node.explain(channel, key)
   const note =
     channel === 'device_state'
       ? findDuplicatePhonesWarning(explanation.entries, node.members())
       : undefined
-  const leftoverWarnings = await findLeftoverStateWarnings(node, explanation.key)
-  const messages = [explanation.rule, note, ...leftoverWarnings]
 
-  const rule = messages.filter((message) => message !== undefined).join(' ')
+  const rule = note === undefined ? explanation.rule : `${explanation.rule} ${note}`
   return { ...explanation, rule, value: explanation.value ?? null }
 }

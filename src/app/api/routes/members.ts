@@ -12,7 +12,6 @@ import {
 } from '../../../engine/model/condition.ts'
 import type { OnlyKeys } from '../../../engine/model/only-keys.ts'
 import { connectedPeersOf } from '../inspection/connections.ts'
-import { findLeftoverStateWarnings } from '../inspection/leftovers.ts'
 import { findDuplicatePhonesWarning } from '../inspection/duplicate-phones.ts'
 import { readEntries } from '../inspection/read-entries.ts'
 import type * as schemas from '../schemas.ts'
@@ -69,8 +68,7 @@ function listMembers(node: Node): schemas.Member[] {
 
 async function findNotes(node: Node): Promise<string[]> {
   const note = findDuplicatePhonesWarning(await readEntries(node, 'device_state'), node.members())
-  const leftoverWarnings = await findLeftoverStateWarnings(node)
-  return note === undefined ? leftoverWarnings : [note, ...leftoverWarnings]
+  return note === undefined ? [] : [note]
 }
 
 async function runCheck(node: Node, noteSearch: SharedTask<string[]>): Promise<schemas.Check> {
