@@ -54,7 +54,7 @@ import {
   type Network,
   type NetworkHandlers,
   type NodeEvent,
-  type NodeEvents,
+  type NodeEventMap,
   type NodeOptions,
   type NodeStatus,
   type PinoLike,
@@ -406,11 +406,12 @@ describe('a node with the custom network, store, keys, clock and log of 0.2', ()
   test('emits events', async () => {
     const pair = createPair()
     const { b } = pair
-    const seen: { [Name in keyof NodeEvents]: NodeEvents[Name][] } = {
+    const seen: { [Name in keyof NodeEventMap]: NodeEventMap[Name][] } = {
       change: [],
       entry: [],
       member: [],
       alarm: [],
+      condition: [],
     }
     const onChange = ({ type, detail }: NodeEvent<ChangeEvent>): void =>
       void (type === 'change' && seen.change.push(detail))

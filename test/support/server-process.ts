@@ -5,7 +5,7 @@
 import { once } from 'node:events'
 import { setTimeout } from 'node:timers/promises'
 import { runInThisContext } from 'node:vm'
-import { createNode, type Node, type NodeEvents, type NodeOptions } from '../../src/index.ts'
+import { createNode, type Node, type NodeEventMap, type NodeOptions } from '../../src/index.ts'
 import './save-compile-cache.ts'
 
 /** The first argument of each function that a test runs in the child process. */
@@ -13,7 +13,7 @@ export interface ProcessContext {
   readonly node: Node
   readonly events: readonly {
     readonly at: number
-    readonly type: keyof NodeEvents
+    readonly type: keyof NodeEventMap
     readonly detail: any
   }[]
   readonly warnings: readonly string[]
@@ -35,7 +35,7 @@ export interface Task {
 }
 
 const [options] = (await once(process, 'message')) as [NodeOptions]
-const events: { at: number; type: keyof NodeEvents; detail: unknown }[] = []
+const events: { at: number; type: keyof NodeEventMap; detail: unknown }[] = []
 const warnings: string[] = []
 const node = createNode({
   ...options,

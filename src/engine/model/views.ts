@@ -277,19 +277,11 @@ export interface ChannelEvents<Reference> {
   entry: EntryEvent<ValueOf<Reference>>
 }
 
-/**
- * Maps four of a node's events to their data types. Future releases will not add events to this
- * type, so code that handles each of its keys will keep compiling. See `NodeEventMap` for all
- * events.
- */
-export interface NodeEvents {
+/** Maps the name of each event that a node emits to its data type. Future releases may add more. */
+export interface NodeEventMap {
   change: ChangeEvent
   entry: EntryEvent
   member: MemberEvent
   alarm: AlarmEvent
-}
-
-/** Maps the name of each event that a node emits to its data type. Future releases may add more. */
-export interface NodeEventMap extends NodeEvents {
   condition: ConditionEvent
 }

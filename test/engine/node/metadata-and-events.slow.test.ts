@@ -2,14 +2,14 @@
  * Tests what a node reports about itself and other members: metadata, reasons for a status, alarms
  * and change events.
  */
-import type { MemberView, Node, NodeEvents } from 'lampfield'
+import type { MemberView, Node, NodeEventMap } from 'lampfield'
 import { entityIdOf, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { addServers, FaithfulCluster, startVirtualCluster } from '../../support/virtual-cluster.ts'
 import { waitUntilAllAlive } from '../../support/virtual-wait.ts'
 
-function recordEvents<TName extends keyof NodeEvents>({ node }: VirtualServer, name: TName) {
-  const details: NodeEvents[TName][] = []
+function recordEvents<TName extends keyof NodeEventMap>({ node }: VirtualServer, name: TName) {
+  const details: NodeEventMap[TName][] = []
   node.addEventListener(name, ({ detail }) => details.push(detail))
   return details
 }

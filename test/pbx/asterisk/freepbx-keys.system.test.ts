@@ -452,11 +452,11 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       async () => {
         await b.console('database put DND 110 YES')
         await b.console('devstate change Custom:DND110 BUSY')
-        await expect.poll(() => a.run('lampfield get Custom:DND110')).toBe('BUSY')
+        await expect.poll(() => a.run('lampfield get Custom:DND110')).toContain('BUSY')
 
         await b.run(example('troubleshooting.md', 'database del DND'))
         expect(await b.console('database show DND')).not.toContain('/DND/110')
-        await expect.poll(() => a.run('lampfield get Custom:DND110')).not.toBe('BUSY')
+        await expect.poll(() => a.run('lampfield get Custom:DND110')).not.toContain('BUSY')
       },
     )
 

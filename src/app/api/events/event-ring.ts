@@ -3,7 +3,7 @@
  * changes and alarms), addressed by sequence number. Each field is stored in its own array, because
  * one object per event would give the garbage collector far more to copy and trace.
  */
-import type { NodeEvents } from '../../../engine/model/views.ts'
+import type { NodeEventMap } from '../../../engine/model/views.ts'
 import type { EventType } from '../schemas.ts'
 
 /**
@@ -16,9 +16,9 @@ export type Origin =
 
 export const liveOrigin: Origin = { kind: 'live' }
 
-interface EventDetails extends Pick<NodeEvents, 'member' | 'alarm'> {
-  readonly entry: NodeEvents['entry'] & { readonly origin: Origin }
-  readonly change: NodeEvents['change'] & { readonly owner: string; readonly origin: Origin }
+interface EventDetails extends Pick<NodeEventMap, 'member' | 'alarm'> {
+  readonly entry: NodeEventMap['entry'] & { readonly origin: Origin }
+  readonly change: NodeEventMap['change'] & { readonly owner: string; readonly origin: Origin }
   readonly owner: { readonly channel: string; readonly key: string; readonly owner: string }
 }
 
@@ -81,7 +81,7 @@ export class EventRing {
   ) {}
 
   addChange(
-    { channel, key, by, before, after }: NodeEvents['change'],
+    { channel, key, by, before, after }: NodeEventMap['change'],
     owner: string,
     origin: Origin,
     timeMs: number,
@@ -92,7 +92,7 @@ export class EventRing {
   }
 
   addEntry(
-    { channel, key, entity, value, time }: NodeEvents['entry'],
+    { channel, key, entity, value, time }: NodeEventMap['entry'],
     origin: Origin,
     timeMs: number,
   ): void {

@@ -8,7 +8,7 @@ import { onAbort } from '../../../engine/basics/abort.ts'
 import type { Clock } from '../../../engine/basics/clock.ts'
 import type { NodeEvent } from '../../../engine/node/event-target.ts'
 import type { Node } from '../../../engine/node/node.ts'
-import type { MemberStatus, NodeEvents } from '../../../engine/model/views.ts'
+import type { MemberStatus, NodeEventMap } from '../../../engine/model/views.ts'
 import { isSubscribed } from '../inspection/read-entries.ts'
 import { Contacts, type Outage } from './contacts.ts'
 import {
@@ -64,9 +64,9 @@ export class EventHistory {
     const { signal } = this.#abortController
     const recordEvents = <Type extends Exclude<EventType, 'owner'>>(
       type: Type,
-      addToRing: (detail: NodeEvents[Type], timeMs: number) => void,
+      addToRing: (detail: NodeEventMap[Type], timeMs: number) => void,
     ): void => {
-      const listener = ({ detail }: NodeEvent<NodeEvents[Type]>): void => {
+      const listener = ({ detail }: NodeEvent<NodeEventMap[Type]>): void => {
         addToRing(detail, clock.wallMs())
         if (this.#waiters.size > 0) this.#wakeWaiters()
       }
@@ -220,11 +220,11 @@ export class EventHistory {
     }
   }
 
-  #originOfEntry({ entity, value, time }: NodeEvents['entry']): Origin {
+  #originOfEntry({ entity, value, time }: NodeEventMap['entry']): Origin {
     return value === undefined ? liveOrigin : this.#originOfWrite(entity, time)
   }
 
-  #originOfChange({ channel, key, after }: NodeEvents['change']): Origin {
+  #originOfChange({ channel, key, after }: NodeEventMap['change']): Origin {
     const write = this.node.internals.lastWriteOf(channel, key)
     if (write === undefined) return liveOrigin
     if (write.hasExpired && after === undefined) return { kind: 'expiry' }
