@@ -72,7 +72,7 @@ describe('on Windows, the control socket', () => {
     await using served = await NodeWithApi.start('laptop')
 
     expect(readFileSync(recordOf(served), 'utf8')).toContain('\\\\.\\pipe\\')
-    expect((await served.client.node()).name).toBe('laptop')
+    expect((await served.client.request('getNode')).name).toBe('laptop')
   })
 
   test('is forgotten when the node stops', async () => {
@@ -90,7 +90,7 @@ describe('on Windows, the control socket', () => {
     await served.server.start()
 
     expect(readFileSync(recordOf(served), 'utf8')).not.toBe(firstName)
-    expect((await served.client.node()).name).toBe('laptop')
+    expect((await served.client.request('getNode')).name).toBe('laptop')
   })
 
   test('gets no request after a crash, although another program has taken its name', async () => {
@@ -112,7 +112,9 @@ describe('on Windows, the control socket', () => {
     await using served = await NodeWithApi.start('laptop')
     writeFileSync(recordOf(served), '')
 
-    await expect(served.client.node()).rejects.toMatchObject({ cause: { code: 'ENOENT' } })
+    await expect(served.client.request('getNode')).rejects.toMatchObject({
+      cause: { code: 'ENOENT' },
+    })
   })
 })
 

@@ -8,6 +8,7 @@ import { join } from 'node:path'
 
 import { setTimeout } from 'node:timers/promises'
 import { describe, expect, test, type TestContext } from 'vitest'
+import { ifNotFound, wasFound } from '../../src/app/api/client/fallbacks.ts'
 import { version } from '../../src/engine/basics/version.ts'
 import { ApiClient } from '../../src/app/api/client/client.ts'
 import type { DeviceState } from '../../src/index.ts'
@@ -56,7 +57,7 @@ class Host {
     this.test.onTestFinished(() => void started.kill('SIGKILL'))
     await until(async () => {
       expect(started.exitCode, 'the program runs').toBe(null)
-      return this.client.node().then(
+      return this.client.request('getNode').then(
         () => true,
         () => false,
       )
@@ -69,7 +70,9 @@ class Host {
   }
 
   untilShows(device: string, state: DeviceState): Promise<void> {
-    return until(async () => (await this.client.deviceState(device)).state === state)
+    return until(
+      async () => (await this.client.request('getDeviceState', { key: device })).state === state,
+    )
   }
 }
 
@@ -101,7 +104,7 @@ class LampDivergenceMonitor {
    */
   async set({ client }: Host, lamp: string, state: DeviceState): Promise<void> {
     try {
-      await client.setDeviceState(lamp, state)
+      await client.request('setDeviceState', { key: lamp, query: { deviceState: state } })
       this.lamps.set(lamp, state)
       this.#unacknowledged.delete(lamp)
     } catch (error) {
@@ -121,7 +124,9 @@ class LampDivergenceMonitor {
       const expected = [...this.lamps]
       // The request fails while the host's daemon is being upgraded, which does not count as a
       // wrong state.
-      const shown = await client.deviceStates('Custom:lamp*').catch(() => undefined)
+      const shown = await client
+        .request('listDeviceStates', { query: { pattern: 'Custom:lamp*' } })
+        .catch(() => undefined)
       for (const [lamp, state] of expected) {
         const key = `${host} ${lamp}`
         const states = [state, this.#unacknowledged.get(lamp)]
@@ -159,22 +164,38 @@ describe('a cluster of mixed releases', () => {
       await a.start(waiting)
       // Write before the second node starts, so that it has to fetch these states with a sync.
       for (let number = 0; number < 50; number += 1) {
-        await a.client.setDeviceState(`PJSIP/${number}`, 'INUSE')
+        await a.client.request('setDeviceState', {
+          key: `PJSIP/${number}`,
+          query: { deviceState: 'INUSE' },
+        })
       }
-      await a.client.setMailbox('100@default', { newMessages: 1, oldMessages: 0 })
+      await a.client.request('setMailbox', {
+        key: '100@default',
+        query: { newMessages: 1, oldMessages: 0 },
+      })
       await b.start(joining)
       await b.untilShows('PJSIP/0', 'INUSE')
       await b.untilShows('PJSIP/49', 'INUSE')
-      await until(async () => (await b.client.mailbox('100@default'))?.new_messages === 1)
-      await b.client.setDeviceState('PJSIP/0', 'RINGING')
+      await until(
+        async () =>
+          (
+            await b.client
+              .request('getMailbox', { key: '100@default' })
+              .catch(ifNotFound(undefined))
+          )?.new_messages === 1,
+      )
+      await b.client.request('setDeviceState', {
+        key: 'PJSIP/0',
+        query: { deviceState: 'RINGING' },
+      })
       await a.untilShows('PJSIP/0', 'RINGINUSE')
       for (const { client } of [a, b]) {
-        expect(await client.check()).toMatchObject({
+        expect(await client.request('check')).toMatchObject({
           agreed: true,
           members: [{ verdict: 'agrees' }],
           alarms: [],
         })
-        const { members } = await client.roundTrips(3)
+        const { members } = await client.request('timeRoundTrips', { query: { changes: 3 } })
         expect(members.map(({ changeMs }) => changeMs.length)).toEqual([3])
       }
 
@@ -193,8 +214,9 @@ describe('a cluster of mixed releases', () => {
       const lan = new Lan(t, 3)
       const hosts = lan.hosts.map((host) => new Host(t, host))
       const seesOthersAlive = async ({ client }: Host): Promise<boolean> =>
-        (await client.members()).filter(({ status, complete }) => status === 'alive' && complete)
-          .length === 2
+        (await client.request('listMembers')).filter(
+          ({ status, complete }) => status === 'alive' && complete,
+        ).length === 2
       await Promise.all(hosts.map((host) => host.start(release)))
       for (const host of hosts) await until(() => seesOthersAlive(host))
       const monitor = new LampDivergenceMonitor(hosts)
@@ -223,9 +245,9 @@ describe('a cluster of mixed releases', () => {
         const expectedVersion = target === 'current' ? version : `${release}.0`
         for (const { client } of hosts) {
           await expect
-            .poll(async () => (await client.members()).map((member) => member.version))
+            .poll(async () => (await client.request('listMembers')).map((member) => member.version))
             .toEqual(hosts.map(() => expectedVersion))
-          await expect.poll(() => client.check()).toMatchObject({ agreed: true })
+          await expect.poll(() => client.request('check')).toMatchObject({ agreed: true })
         }
       }
       await setTimeout(2000)
@@ -237,7 +259,7 @@ describe('a cluster of mixed releases', () => {
       )
       expect(monitor.longestMs).toBeLessThan(restartMs)
       for (const { client } of hosts) {
-        expect(await client.check()).toMatchObject({ agreed: true, members: [{}, {}] })
+        expect(await client.request('check')).toMatchObject({ agreed: true, members: [{}, {}] })
       }
     },
   )
@@ -251,22 +273,39 @@ describe('a cluster of mixed releases', () => {
       )
       const expectBothShow = async (...keys: readonly string[]): Promise<void> => {
         for (const { client } of [old, upgraded]) {
-          await expect.poll(async () => (await client.values()).map(({ key }) => key)).toEqual(keys)
           await expect
-            .poll(() => client.check())
+            .poll(async () =>
+              (await client.request('listValues', { query: {} })).map(({ key }) => key),
+            )
+            .toEqual(keys)
+          await expect
+            .poll(() => client.request('check'))
             .toMatchObject({ agreed: true, members: [{ verdict: 'agrees' }], alarms: [] })
         }
       }
       await Promise.all([old.start(release), upgraded.start('current')])
-      for (const key of ['old/1', 'old/2']) await old.client.putValue(key, 'x')
-      await upgraded.client.importValues(['new/1', 'new/2'].map((key) => ({ key, value: 'x' })))
-      await old.client.putValue('old/brief', 'x', 600_000)
-      await upgraded.client.putValue('new/brief', 'x', 600_000)
+      for (const key of ['old/1', 'old/2'])
+        await old.client.request('putValue', { key, query: { value: 'x' } })
+      await upgraded.client.requestBulk('importValues', {
+        query: {},
+        body: { values: ['new/1', 'new/2'].map((key) => ({ key, value: 'x' })) },
+      })
+      await old.client.request('putValue', {
+        key: 'old/brief',
+        query: { value: 'x', ttlMs: 600_000 },
+      })
+      await upgraded.client.request('putValue', {
+        key: 'new/brief',
+        query: { value: 'x', ttlMs: 600_000 },
+      })
       await expectBothShow('new/1', 'new/2', 'new/brief', 'old/1', 'old/2', 'old/brief')
-      await old.client.deleteValue('new/2')
-      await upgraded.client.deleteValue('old/2')
-      await old.client.putValue('old/brief', 'x', 500)
-      await upgraded.client.putValue('new/brief', 'x', 500)
+      await wasFound(old.client.request('deleteValue', { key: 'new/2' }))
+      await wasFound(upgraded.client.request('deleteValue', { key: 'old/2' }))
+      await old.client.request('putValue', { key: 'old/brief', query: { value: 'x', ttlMs: 500 } })
+      await upgraded.client.request('putValue', {
+        key: 'new/brief',
+        query: { value: 'x', ttlMs: 500 },
+      })
       await expectBothShow('new/1', 'old/1')
       await old.stop('SIGUSR2')
       await old.start('current')

@@ -24,7 +24,7 @@ describe("the manual's wallboard", () => {
     await onPbx('mwi', 'set', '101', '2')
 
     // The example finds the PBX by mDNS, which would leave this machine.
-    const { addresses } = await new ApiClient(dataDirectory).node()
+    const { addresses } = await new ApiClient(dataDirectory).request('getNode')
     const loopback = `mdns: false, listen: ['127.0.0.1:0'], peers: ${JSON.stringify(addresses)},`
     const program = example('library.md', 'latestDevices')
       .replace("from 'lampfield'", `from ${JSON.stringify(join(root, 'src/index.ts'))}`)

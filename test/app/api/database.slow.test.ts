@@ -8,6 +8,7 @@ import { connect } from 'node:net'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { afterAll, describe, expect, test } from 'vitest'
+import { ifNotFound, wasFound } from '../../../src/app/api/client/fallbacks.ts'
 import { bareEnv } from '../../support/home.ts'
 import { example, root } from '../../support/manual-pages.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
@@ -34,7 +35,10 @@ describe('a conditional write', () => {
     expect((await send('PUT', 'value=b', { 'if-none-match': '*' })).status).toBe(412)
 
     const staleTag = await fetchTag()
-    await served.client.putValue('guarded/1', 'a', 60_000)
+    await served.client.request('putValue', {
+      key: 'guarded/1',
+      query: { value: 'a', ttlMs: 60_000 },
+    })
     const refusal = await send('PUT', 'value=b', { 'if-match': staleTag })
     expect(await refusal.json()).toMatchObject({ status: 412, code: 'precondition-failed' })
     expect((await send('DELETE', '', { 'if-match': staleTag })).status).toBe(412)
@@ -47,7 +51,7 @@ describe('a conditional write', () => {
   })
 
   test('succeeds only once if several clients send it at the same moment', async () => {
-    await served.client.putValue('guarded/1', 'a')
+    await served.client.request('putValue', { key: 'guarded/1', query: { value: 'a' } })
     const headers = `host: alpha\r\nauthorization: Bearer ${httpToken}\r\nif-match: ${await fetchTag()}`
     const requests = ['keep-alive', 'keep-alive', 'close'].map(
       (connection, n) =>
@@ -59,7 +63,7 @@ describe('a conditional write', () => {
     socket.write(requests.join(''))
     const statuses = (await text(socket)).match(/(?<=HTTP\/1\.1 )\d+/g)
     expect(statuses).toEqual(['204', '412', '412'])
-    await served.client.deleteValue('guarded/1')
+    await wasFound(served.client.request('deleteValue', { key: 'guarded/1' }))
   })
 })
 
@@ -69,18 +73,24 @@ describe('shared values over HTTP', () => {
       expect(await (await postValue('AMPUSER/104/name', value)).text()).toBe('ok')
       expect(await getValue('AMPUSER/104/name')).toBe(value)
     }
-    await served.client.putValue('AMPUSERS/1', '')
-    expect((await served.client.values('AMPUSER')).map(({ key }) => key)).toEqual([
-      'AMPUSER/104/name',
-    ])
-    expect(await served.client.value('AMPUSERS/1')).toEqual({
+    await served.client.request('putValue', { key: 'AMPUSERS/1', query: { value: '' } })
+    expect(
+      (await served.client.request('listValues', { query: { family: 'AMPUSER' } })).map(
+        ({ key }) => key,
+      ),
+    ).toEqual(['AMPUSER/104/name'])
+    expect(
+      await served.client.request('getValue', { key: 'AMPUSERS/1' }).catch(ifNotFound(undefined)),
+    ).toEqual({
       key: 'AMPUSERS/1',
       value: '',
       version: expect.any(String),
     })
     await postValue('AMPUSER/104/name', '')
     expect(await getValue('AMPUSER/104/name')).toBe('')
-    expect(await served.client.deleteValue('AMPUSER/104/name')).toBe(false)
+    expect(await wasFound(served.client.request('deleteValue', { key: 'AMPUSER/104/name' }))).toBe(
+      false,
+    )
   })
 
   test.each([
@@ -92,7 +102,9 @@ describe('shared values over HTTP', () => {
   ])('refuse an invalid key or value: %s (%#)', async (key, value, reason) => {
     const response = await postValue(key, value)
     expect([response.status, await response.text()]).toEqual([400, ''])
-    await expect(served.client.putValue(key, value)).rejects.toThrow(reason)
+    await expect(served.client.request('putValue', { key, query: { value } })).rejects.toThrow(
+      reason,
+    )
     expect(await getValue(key)).toBe('')
   })
 
@@ -106,23 +118,29 @@ describe('shared values over HTTP', () => {
         body: JSON.stringify({ ...(await read()), ...changes }),
       })
     const hoursLeft = async () => ((await read()).expiresAt - Date.now()) / 3_600_000
-    await served.client.putValue('booking/1', 'Ann', 3_600_000)
+    await served.client.request('putValue', {
+      key: 'booking/1',
+      query: { value: 'Ann', ttlMs: 3_600_000 },
+    })
 
     expect((await sendBack({ value: 'Bo' })).status).toBe(204)
     expect(await hoursLeft()).toBeCloseTo(1, 1)
 
     expect((await sendBack({ ttlMs: 7_200_000 })).status).toBe(204)
     expect(await hoursLeft()).toBeCloseTo(2, 1)
-    await served.client.deleteValue('booking/1')
+    await wasFound(served.client.request('deleteValue', { key: 'booking/1' }))
   })
 
   test('expire after ttlMs, as states do', async () => {
     const { client, node } = served
     const observedValues: unknown[] = []
     node.addEventListener('change', ({ detail }) => observedValues.push(detail.after))
-    await client.setDeviceState('Custom:job', 'INUSE', 50)
+    await client.request('setDeviceState', {
+      key: 'Custom:job',
+      query: { deviceState: 'INUSE', ttlMs: 50 },
+    })
     await expect.poll(() => observedValues).toEqual(['INUSE', undefined])
-    await client.putValue('job/1', 'running', 50)
+    await client.request('putValue', { key: 'job/1', query: { value: 'running', ttlMs: 50 } })
     await expect.poll(() => observedValues).toEqual(['INUSE', undefined, 'running', undefined])
   })
 })

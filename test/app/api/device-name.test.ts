@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { wasFound } from '../../../src/app/api/client/fallbacks.ts'
 import { normalizeDeviceName } from '../../../src/pbx/states/device-name.ts'
 import { parseHint } from '../../../src/pbx/states/hint.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
@@ -8,31 +9,36 @@ describe('a device name', () => {
     const hints = new Map([['1234@default', parseHint('custom:night&pjsip/Alice')]])
     await using served = await NodeWithApi.start('names', [], { hints: () => hints })
     const { client, node } = served
-    await client.setDeviceState('custom:night', 'INUSE')
-    await client.setDeviceState('pjsip/Alice', 'BUSY')
-    expect(await client.deviceStates()).toEqual([
+    await client.request('setDeviceState', { key: 'custom:night', query: { deviceState: 'INUSE' } })
+    await client.request('setDeviceState', { key: 'pjsip/Alice', query: { deviceState: 'BUSY' } })
+    expect(await client.request('listDeviceStates', { query: {} })).toEqual([
       { name: 'Custom:night', state: 'INUSE' },
       { name: 'PJSIP/Alice', state: 'BUSY' },
     ])
-    expect(await client.deviceState('CUSTOM:night')).toEqual({
+    expect(await client.request('getDeviceState', { key: 'CUSTOM:night' })).toEqual({
       name: 'Custom:night',
       state: 'INUSE',
     })
-    expect(await client.hints()).toMatchObject([
+    expect(await client.request('listHints')).toMatchObject([
       { state: 'Busy', devices: [{ name: 'Custom:night' }, { name: 'PJSIP/Alice' }] },
     ])
-    expect(await client.deviceStates('custom:*')).toHaveLength(1)
+    expect(
+      await client.request('listDeviceStates', { query: { pattern: 'custom:*' } }),
+    ).toHaveLength(1)
     // Only the technology prefix is case-insensitive. Asterisk treats `alice` and `Alice` as
     // different phones.
-    expect((await client.deviceState('PJSIP/alice')).state).toBe('INVALID')
-    expect(await client.unsetDeviceState('custom:night')).toBe(true)
+    expect((await client.request('getDeviceState', { key: 'PJSIP/alice' })).state).toBe('INVALID')
+    expect(await wasFound(client.request('unsetDeviceState', { key: 'custom:night' }))).toBe(true)
 
     // Imitate a node of an earlier release, which publishes device names without normalizing the
     // prefix.
     await node.set('device_state', 'custom:door', 'INUSE')
-    expect((await client.deviceState('custom:door')).state).toBe('INUSE')
-    await client.setDeviceState('custom:door', 'NOT_INUSE')
-    expect(await client.deviceStates('*:door')).toEqual([
+    expect((await client.request('getDeviceState', { key: 'custom:door' })).state).toBe('INUSE')
+    await client.request('setDeviceState', {
+      key: 'custom:door',
+      query: { deviceState: 'NOT_INUSE' },
+    })
+    expect(await client.request('listDeviceStates', { query: { pattern: '*:door' } })).toEqual([
       { name: 'Custom:door', state: 'NOT_INUSE' },
     ])
   })

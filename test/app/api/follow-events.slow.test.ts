@@ -13,7 +13,7 @@ test('a client notices a restart of the daemon, although it has not received an 
   } as const
   const events = served.client.followEvents(subscription, () => {})
   const firstEvent = events.next()
-  await expect.poll(async () => (await served.client.stats())['event_streams']).toBe(1)
+  await expect.poll(async () => (await served.client.request('getStats'))['event_streams']).toBe(1)
 
   await served.server.stop()
   expect((await firstEvent).value).toEqual({ type: 'end' })
@@ -21,6 +21,6 @@ test('a client notices a restart of the daemon, although it has not received an 
     dataDirectory: served.directory,
   })
   expect((await events.next()).value).toEqual({ type: 'reset' })
-  expect((await served.client.node()).name).toBe(restarted.node.name)
+  expect((await served.client.request('getNode')).name).toBe(restarted.node.name)
   abortController.abort()
 })

@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { Check } from 'typebox/schema'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { wasFound } from '../../../src/app/api/client/fallbacks.ts'
 import { systemClock, type Clock } from '../../../src/engine/basics/clock.ts'
 import { ApiClient } from '../../../src/app/api/client/client.ts'
 import { controlSocketPath } from '../../../src/app/api/client/control-socket.ts'
@@ -62,17 +63,21 @@ describe('the HTTP API', () => {
     const body = new URLSearchParams({ oldMessages: '1', newMessages: '2' })
     expect((await fetchApi('/mailboxes/100@default', { method: 'PUT', body })).status).toBe(204)
     await beta.node.until((node) => node.get('mwi', '100@default'))
-    expect(await beta.client.deviceState('PJSIP/alice')).toEqual({
+    expect(await beta.client.request('getDeviceState', { key: 'PJSIP/alice' })).toEqual({
       name: 'PJSIP/alice',
       state: 'INUSE',
     })
-    expect(await beta.client.mailboxes()).toEqual([
+    expect(await beta.client.request('listMailboxes')).toEqual([
       { name: '100@default', old_messages: 1, new_messages: 2 },
     ])
-    const [hint] = await beta.client.hints()
+    const [hint] = await beta.client.request('listHints')
     expect(hint).toMatchObject({ extension: '1234@default', state: 'InUse', code: 1 })
-    expect(await beta.client.unsetDeviceState('PJSIP/alice')).toBe(false)
-    expect(await alpha.client.unsetDeviceState('PJSIP/alice')).toBe(true)
+    expect(await wasFound(beta.client.request('unsetDeviceState', { key: 'PJSIP/alice' }))).toBe(
+      false,
+    )
+    expect(await wasFound(alpha.client.request('unsetDeviceState', { key: 'PJSIP/alice' }))).toBe(
+      true,
+    )
   })
 
   test('tells a dialplan which servers have a phone', async () => {
@@ -176,7 +181,10 @@ describe('the HTTP API', () => {
     await alpha.node.until((node) => node.get('device_state', 'PJSIP/bob'))
     await gamma[Symbol.asyncDispose]()
     await alpha.node.until((node) => node.get('device_state', 'PJSIP/bob') === undefined)
-    const { events } = await alpha.client.history('device_state', 'PJSIP/bob', before)
+    const { events } = await alpha.client.request('getHistory', {
+      key: 'PJSIP/bob',
+      query: { channel: 'device_state', since: before?.toISOString() },
+    })
     const lines = events.map((event) =>
       event.type === 'entry' ? [event.entityName, event.value] : [event.before, event.after],
     )
@@ -186,14 +194,21 @@ describe('the HTTP API', () => {
       ['gamma', null],
       ['INUSE', null],
     ])
-    expect((await alpha.client.history('device_state', 'PJSIP/bob', new Date())).events).toEqual([])
+    expect(
+      (
+        await alpha.client.request('getHistory', {
+          key: 'PJSIP/bob',
+          query: { channel: 'device_state', since: new Date()?.toISOString() },
+        })
+      ).events,
+    ).toEqual([])
   })
 })
 
 describe('an event stream', () => {
   test('resumes from Last-Event-ID, or else sends all states', async () => {
     const reading = readEventsUntil('"after":"BUSY"', '/events?pattern=Custom:*')
-    await expect.poll(async () => (await alpha.client.stats())['event_streams']).toBe(1)
+    await expect.poll(async () => (await alpha.client.request('getStats'))['event_streams']).toBe(1)
     await alpha.node.set('device_state', 'Custom:one', 'BUSY')
     const lastEventId = /id: (\S+)\nevent: change/.exec(await reading)![1]!
     await alpha.node.set('device_state', 'Custom:one', 'ONHOLD')
@@ -251,7 +266,7 @@ describe('an event stream', () => {
     await delta[Symbol.asyncDispose]()
     await reading
     expect(types.at(-1)).toBe('end')
-    await expect(delta.client.members()).rejects.toMatchObject({ code: 'not-running' })
+    await expect(delta.client.request('listMembers')).rejects.toMatchObject({ code: 'not-running' })
   })
 })
 
@@ -297,7 +312,7 @@ describe('the API server', () => {
     expect(await fetchError('/deviceStates/a', 'PUT', 'x'.repeat(20_000))).toMatchObject({
       status: 413,
     })
-    await expect(new ApiClient('/nowhere').node()).rejects.toMatchObject({
+    await expect(new ApiClient('/nowhere').request('getNode')).rejects.toMatchObject({
       code: 'not-running',
     })
   })
@@ -352,16 +367,30 @@ describe('the history', () => {
     for (let change = 0; change < 99_999; change += 1) {
       void busy.node.set('device_state', 'PJSIP/busy', change % 2 ? 'INUSE' : 'BUSY')
     }
-    expect(await busy.client.history('device_state', 'PJSIP/old')).toMatchObject({
+    expect(
+      await busy.client.request('getHistory', {
+        key: 'PJSIP/old',
+        query: { channel: 'device_state' },
+      }),
+    ).toMatchObject({
       events: [],
       since: '2030-01-01T00:00:00.000Z',
     })
-    expect((await busy.client.history('device_state', 'PJSIP/kept')).events).toMatchObject([
-      { value: 'INUSE' },
-      { after: 'INUSE' },
-    ])
+    expect(
+      (
+        await busy.client.request('getHistory', {
+          key: 'PJSIP/kept',
+          query: { channel: 'device_state' },
+        })
+      ).events,
+    ).toMatchObject([{ value: 'INUSE' }, { after: 'INUSE' }])
     await busy.node.unset('device_state', 'PJSIP/kept')
-    expect(await busy.client.history('device_state', 'PJSIP/kept')).toMatchObject({
+    expect(
+      await busy.client.request('getHistory', {
+        key: 'PJSIP/kept',
+        query: { channel: 'device_state' },
+      }),
+    ).toMatchObject({
       events: [{ value: null }, { before: 'INUSE', after: null }],
       since: '2030-01-01T00:00:01.000Z',
     })

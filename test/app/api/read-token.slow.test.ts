@@ -30,9 +30,12 @@ const clientWithToken = (file: string): ApiClient => new ApiClient('', parseRemo
 
 describe('the read-only token', () => {
   test('reads values and metrics', async () => {
-    await clientWithToken(tokenFile).putValue('desk/100', '5001')
+    await clientWithToken(tokenFile).request('putValue', {
+      key: 'desk/100',
+      query: { value: '5001' },
+    })
 
-    expect(await clientWithToken(readTokenFile).values()).toEqual([
+    expect(await clientWithToken(readTokenFile).request('listValues', { query: {} })).toEqual([
       { key: 'desk/100', value: '5001' },
     ])
     expect((await fetch(`${url}/metrics`, { headers })).status).toBe(200)
@@ -58,9 +61,9 @@ describe('the read-only token', () => {
       value: 'x'.repeat(900),
     }))
 
-    await expect(clientWithToken(readTokenFile).importValues(values)).rejects.toThrow(
-      'token is read-only',
-    )
+    await expect(
+      clientWithToken(readTokenFile).requestBulk('importValues', { query: {}, body: { values } }),
+    ).rejects.toThrow('token is read-only')
   })
 
   test('does not open HTTP to others if it is the only token file', async () => {

@@ -3,6 +3,7 @@
  * exactly as meant or refused.
  */
 import { afterAll, beforeEach, describe, expect, test } from 'vitest'
+import { ifNotFound } from '../../../src/app/api/client/fallbacks.ts'
 import { NodeWithApi, skipSearchForServers } from '../../support/served-node.ts'
 import { fetchWithToken } from '../../support/http-token.ts'
 
@@ -113,7 +114,9 @@ describe('the value in a request', () => {
 
   test('null for ttlMs means no expiry', async () => {
     await put('{"value":"x","ttlMs":null}')
-    expect(await served.client.value('a/b')).toEqual({
+    expect(
+      await served.client.request('getValue', { key: 'a/b' }).catch(ifNotFound(undefined)),
+    ).toEqual({
       key: 'a/b',
       value: 'x',
       version: expect.any(String),

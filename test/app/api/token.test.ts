@@ -76,8 +76,9 @@ describe('a node without a token file', () => {
 describe('a refused dialplan', () => {
   const asterisk = 'asterisk-libcurl-agent/1.0'
   const alarm = async (): Promise<string | undefined> =>
-    (await served.client.node()).conditions?.find(({ kind }) => kind === 'dialplan-refused')
-      ?.message
+    (await served.client.request('getNode')).conditions?.find(
+      ({ kind }) => kind === 'dialplan-refused',
+    )?.message
 
   test('raises an alarm until the same kind of request succeeds', async () => {
     await statusOf('/db/desk/104')

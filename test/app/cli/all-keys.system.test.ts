@@ -67,7 +67,7 @@ describe('a node whose peer is frozen', () => {
     const daemon = await startNode(data, flags)
     t.onTestFinished(() => void daemon.process.kill('SIGKILL'))
     const client = new ApiClient(data)
-    return { ...daemon, client, address: (await client.node()).addresses[0]! }
+    return { ...daemon, client, address: (await client.request('getNode')).addresses[0]! }
   }
 
   test('says what a deletion waits for, and cancels it on Ctrl-C', async (t) => {
@@ -89,19 +89,22 @@ describe('a node whose peer is frozen', () => {
     deletion.kill('SIGINT')
     await once(deletion, 'exit')
 
-    await client.importValues([{ key: 'cidname/5551', value: 'Ann' }])
+    await client.requestBulk('importValues', {
+      query: {},
+      body: { values: [{ key: 'cidname/5551', value: 'Ann' }] },
+    })
     peer.process.kill('SIGCONT')
-    await expect.poll(client.check).toMatchObject({ agreed: true })
-    await client.deleteValues('desk')
-    expect(await client.values()).toHaveLength(1)
+    await expect.poll(() => client.request('check')).toMatchObject({ agreed: true })
+    await client.requestBulk('deleteValues', { query: { family: 'desk' } })
+    expect(await client.request('listValues', { query: {} })).toHaveLength(1)
   })
 
   fullTest('answers "db show" from its disk after a restart', async (t) => {
     const peer = await start(t, mkdtempSync(join(directory, 'peer-')))
-    await peer.client.putValue('desk/104', '5001')
+    await peer.client.request('putValue', { key: 'desk/104', query: { value: '5001' } })
     const data = mkdtempSync(join(directory, 'data-'))
     const first = await start(t, data, '--peer', peer.address)
-    await expect.poll(first.client.check).toMatchObject({ agreed: true })
+    await expect.poll(() => first.client.request('check')).toMatchObject({ agreed: true })
     await first.stop()
 
     peer.process.kill('SIGSTOP')

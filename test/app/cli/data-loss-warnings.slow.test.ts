@@ -3,6 +3,7 @@ import { execFileSync, spawnSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { ifNotFound } from '../../../src/app/api/client/fallbacks.ts'
 import { createNode } from '../../../src/index.ts'
 import { ApiClient } from '../../../src/app/api/client/client.ts'
 import { bundle } from '../../support/bundle.ts'
@@ -26,12 +27,15 @@ describe('warnings of data loss', () => {
   test.runIf(hasPrerequisites('root', 'mount'))(
     'db export fails when the disk fills up partway through its output',
     async (t) => {
-      await client.importValues(
-        Array.from({ length: 3000 }, (_, index) => ({
-          key: `book/${index}`,
-          value: 'x'.repeat(20),
-        })),
-      )
+      await client.requestBulk('importValues', {
+        query: {},
+        body: {
+          values: Array.from({ length: 3000 }, (_, index) => ({
+            key: `book/${index}`,
+            value: 'x'.repeat(20),
+          })),
+        },
+      })
       const disk = join(directory, 'disk')
       mkdirSync(disk)
       execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=32k', 'tmpfs', disk])
@@ -74,7 +78,7 @@ describe('warnings of data loss', () => {
   })
 
   test('forget lists the mailboxes that it deletes', async () => {
-    const { addresses } = await client.node()
+    const { addresses } = await client.request('getNode')
     const other = createNode({
       name: 'lyon',
       mdns: false,
@@ -83,7 +87,9 @@ describe('warnings of data loss', () => {
     })
     await other.start()
     await other.set('mwi', '200@default', { newMessages: 1, oldMessages: 0 })
-    await expect.poll(() => client.mailbox('200@default')).toBeDefined()
+    await expect
+      .poll(() => client.request('getMailbox', { key: '200@default' }).catch(ifNotFound(undefined)))
+      .toBeDefined()
     await other.stop()
 
     expect(await runCli('forget', 'lyon')).toEqual({

@@ -5,6 +5,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
+import { ifNotFound } from '../../../src/app/api/client/fallbacks.ts'
 import { LampfieldError } from '../../../src/index.ts'
 import { sizeAtLevel } from '../../support/level.ts'
 import { NodeWithApi, skipSearchForServers } from '../../support/served-node.ts'
@@ -230,10 +231,15 @@ describe('db import', () => {
   })
 
   test('writes nothing over HTTP if one value is refused', async () => {
-    const invalidImport = served.client.importValues([
-      { key: 'a/1', value: 'x' },
-      { key: 'a/2', value: '\n' },
-    ])
+    const invalidImport = served.client.requestBulk('importValues', {
+      query: {},
+      body: {
+        values: [
+          { key: 'a/1', value: 'x' },
+          { key: 'a/2', value: '\n' },
+        ],
+      },
+    })
     await expect(invalidImport).rejects.toMatchObject({
       code: 'invalid-argument',
       message: expect.stringContaining('value 2'),
@@ -305,7 +311,10 @@ describe('db import', () => {
     expect((await runImport(backup)).out).toMatch(
       /^imported 1 value\nskipped 1 value of the family DND: .* add DND after the file name\n$/,
     )
-    await served.client.importValues([{ key: 'DND/105', value: 'YES' }])
+    await served.client.requestBulk('importValues', {
+      query: {},
+      body: { values: [{ key: 'DND/105', value: 'YES' }] },
+    })
     expect(sharedValues()).toEqual({ 'DNDs/1': 'x' })
 
     expect((await runImport(backup, 'DND')).out).toBe('imported 1 value\n')
@@ -475,7 +484,9 @@ describe('the expiry time of a value', () => {
       { key: 'desk/104', value: '5001' },
       visitor,
     ])
-    expect(await served.client.value('visitor/1')).toEqual({
+    expect(
+      await served.client.request('getValue', { key: 'visitor/1' }).catch(ifNotFound(undefined)),
+    ).toEqual({
       ...visitor,
       version: expect.any(String),
     })
@@ -523,7 +534,7 @@ describe('the expiry time of a value', () => {
         ['db', 'import', '-', '--data-dir', other.directory],
         (await lampfield(...command.split(' '))).out,
       )
-      expect(await other.client.values()).toEqual([
+      expect(await other.client.request('listValues', { query: {} })).toEqual([
         { key: 'desk/104', value: '5001' },
         { key: 'visitor/1', value: 'lobby', expiresAt: inEightHours },
       ])

@@ -98,13 +98,17 @@ describe('a mistake at the command line', () => {
     for (const name of ['Custom:z', 'Custom:z ', '\u00a0custom:z', 'Custom:z\u200b']) {
       await runCli('set', name, 'INUSE')
     }
-    expect(await served.client.deviceStates('*z*')).toEqual([{ name: 'Custom:z', state: 'INUSE' }])
+    expect(await served.client.request('listDeviceStates', { query: { pattern: '*z*' } })).toEqual([
+      { name: 'Custom:z', state: 'INUSE' },
+    ])
     // Earlier releases did not trim device names, so an existing name with a trailing blank must
     // stay readable and removable.
     await served.node.set('device_state', 'Custom:y ', 'BUSY')
     expect((await runCli('get', 'Custom:y ')).out).toBe('BUSY\n')
     await runCli('unset', 'Custom:y ')
-    expect(await served.client.deviceStates('*y*')).toEqual([])
+    expect(await served.client.request('listDeviceStates', { query: { pattern: '*y*' } })).toEqual(
+      [],
+    )
   })
 
   test('--for accepts combined units', async () => {

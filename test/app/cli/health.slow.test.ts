@@ -181,7 +181,7 @@ describe('the severity of a condition', () => {
       return part?.props === undefined ? String(part || '') : textOf(part.props.children)
     }
 
-    const banners = textOf(Banners({ live: { node: await served.client.node() } }))
+    const banners = textOf(Banners({ live: { node: await served.client.request('getNode') } }))
     expect(banners).toContain('Pending It boots.')
     expect(banners).toContain('Alarm It is broken.')
   })
@@ -230,7 +230,7 @@ describe('a reload that changes a setting which needs a restart', () => {
     const ports = `sip_listen = ${await freePort()}\nasterisk = ${await freePort()}`
     const settings = `[asterisk]\nmode = bridge\n${ports}\n`
     const { data, reload } = await startDaemon(t, settings)
-    const { addresses } = await new ApiClient(data).node()
+    const { addresses } = await new ApiClient(data).request('getNode')
     const other = createNode({ mdns: false, listen: ['127.0.0.1:0'], peers: addresses })
     await other.start()
     t.onTestFinished(() => other.stop())

@@ -35,7 +35,10 @@ function bundledSourcesOf(url: string): string[] {
 describe('the start of a client command', () => {
   test('get loads neither the code of other commands, nor TLS, nor undici', async () => {
     await using served = await NodeWithApi.start('pbx1')
-    await served.client.setDeviceState('Custom:door', 'INUSE')
+    await served.client.request('setDeviceState', {
+      key: 'Custom:door',
+      query: { deviceState: 'INUSE' },
+    })
 
     const args = ['get', 'Custom:door', '--data-dir', served.directory]
     const { out, urls } = await runWithCoverage(args)

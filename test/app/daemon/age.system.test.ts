@@ -44,7 +44,7 @@ test('a daemon with a cluster key shares states after 6,000 connections', async 
   const clusterKey = Buffer.from(readFileSync(keyFile, 'utf8').trim().split('\n').at(-1)!, 'hex')
   const keyId = hash('sha256', hash('sha256', clusterKey), 'buffer').subarray(0, 16)
   const old = await startDaemon(t, 'pbx1')
-  const address = (await old.client.node()).addresses[0]!
+  const address = (await old.client.request('getNode')).addresses[0]!
   const neighbour = await startDaemon(t, 'pbx2', '--peer', address)
 
   for (let count = 0; count < 6000; count += 1) {
@@ -58,9 +58,14 @@ test('a daemon with a cluster key shares states after 6,000 connections', async 
   const newcomer = await startDaemon(t, 'pbx3', '--peer', address)
   const clients = [old.client, neighbour.client, newcomer.client]
   for (const [index, client] of clients.entries()) {
-    await client.setDeviceState(`Custom:lamp${index}`, 'INUSE')
+    await client.request('setDeviceState', {
+      key: `Custom:lamp${index}`,
+      query: { deviceState: 'INUSE' },
+    })
   }
   for (const client of clients) {
-    await expect.poll(() => client.deviceStates('Custom:lamp*')).toHaveLength(3)
+    await expect
+      .poll(() => client.request('listDeviceStates', { query: { pattern: 'Custom:lamp*' } }))
+      .toHaveLength(3)
   }
 })

@@ -31,7 +31,13 @@ test('check passes on three daemons, one 40 ms away, that each make 30 changes a
     const client = new ApiClient(dataDirectory)
     for (let change = 0; isBusy; change += 1) {
       const state = change % 400 < 200 ? 'INUSE' : 'NOT_INUSE'
-      await Promise.all([client.setDeviceState(`PJSIP/${server}${change % 200}`, state), sleep(33)])
+      await Promise.all([
+        client.request('setDeviceState', {
+          key: `PJSIP/${server}${change % 200}`,
+          query: { deviceState: state },
+        }),
+        sleep(33),
+      ])
     }
   })
 

@@ -65,7 +65,7 @@ async function startDaemon(t: TestContext, host: string, program: Program): Prom
     sharedKeyFile(),
   ]
   spawnOnHost(t, host, programs.get(program)!, 'start', ...flags)
-  await until(() => client.node().then(Boolean, () => false))
+  await until(() => client.request('getNode').then(Boolean, () => false))
   return client
 }
 
@@ -105,13 +105,14 @@ describe('mDNS discovery', () => {
     const starts = [() => startDaemon(t, here, finder), () => startDaemon(t, there, found)]
     const [startFirst, startSecond] = first === 'finder' ? starts : starts.toReversed()
     const earlier = await startFirst!()
-    await earlier.setDeviceState('PJSIP/alice', 'INUSE')
+    await earlier.request('setDeviceState', { key: 'PJSIP/alice', query: { deviceState: 'INUSE' } })
     // Wait out the rate limit: a node answers at most once a second, and has just answered its own
     // query.
     await sleep(1000)
     const later = await startSecond!()
 
-    const stateOf = async () => (await later.deviceState('PJSIP/alice')).state
+    const stateOf = async () =>
+      (await later.request('getDeviceState', { key: 'PJSIP/alice' })).state
     await expect.poll(stateOf, { timeout: 20_000 }).toBe('INUSE')
   })
 

@@ -14,6 +14,10 @@ const createFallbackFactory =
 
 export const ifNotFound = createFallbackFactory('not-found')
 
+/** Resolves with whether a request found the key or server that it names. */
+export const wasFound = (request: Promise<unknown>): Promise<boolean> =>
+  request.then(() => true, ifNotFound(false))
+
 /**
  * Returns a `catch` handler that yields a fallback value if the node does not subscribe to the
  * requested channel.

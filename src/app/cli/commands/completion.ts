@@ -49,9 +49,11 @@ async function listCandidates(
   client: ApiClient,
 ): Promise<readonly string[]> {
   if (usageWord === '<state>') return deviceStates
-  if (usageWord === '<mailbox>') return (await client.mailboxes()).map(({ name }) => name)
+  if (usageWord === '<mailbox>') {
+    return (await client.request('listMailboxes')).map(({ name }) => name)
+  }
   if (usageWord === '<device>' || usageWord === '[pattern]') {
-    return (await client.deviceStates()).map(({ name }) => name)
+    return (await client.request('listDeviceStates', { query: {} })).map(({ name }) => name)
   }
   return usageWord === undefined || /^[<[]/.test(usageWord) ? [] : [usageWord]
 }

@@ -3,6 +3,7 @@
  * Asterisk's console.
  */
 import { createInterface } from 'node:readline/promises'
+import { ifNotFound, wasFound } from '../../api/client/fallbacks.ts'
 import type { ApiClient } from '../../api/client/client.ts'
 import type { Hint } from '../../api/schemas.ts'
 import { parseDeviceState } from '../../../pbx/states/device-state.ts'
@@ -52,18 +53,20 @@ function formatHintLine({ extension, devices, state, watchers }: Hint): string {
 const showMembers: ConsoleCommand['run'] = async (client) =>
   formatBanner(
     'Cluster Members',
-    (await client.members()).map(({ name, entity, addresses: [address = ''], status }) => [
-      `Node Name: ${name}`,
-      `==> ID: 0x${entity.replaceAll(':', '')}`,
-      `==> Address: ${address.replace(/^\/ip[46]\/([^/]+)\/tcp\/(\d+).*$/, '$1:$2')}`,
-      `==> Member: ${status === 'dead' || status === 'left' ? 'No' : 'Yes'}`,
-    ]),
+    (await client.request('listMembers')).map(
+      ({ name, entity, addresses: [address = ''], status }) => [
+        `Node Name: ${name}`,
+        `==> ID: 0x${entity.replaceAll(':', '')}`,
+        `==> Address: ${address.replace(/^\/ip[46]\/([^/]+)\/tcp\/(\d+).*$/, '$1:$2')}`,
+        `==> Member: ${status === 'dead' || status === 'left' ? 'No' : 'Yes'}`,
+      ],
+    ),
   )
 
 const showChannels: ConsoleCommand['run'] = async (client) =>
   formatBanner(
     'Event Channels',
-    (await client.channels()).map(({ channel, publish, subscribe }) => [
+    (await client.request('listChannels')).map(({ channel, publish, subscribe }) => [
       `Event Channel Name: ${channel}`,
       ...(publish ? [`==> Publishing Event Type: ${channel}`] : []),
       ...(subscribe ? [`==> Subscribing to Event Type: ${channel}`] : []),
@@ -75,7 +78,7 @@ export const consoleCommands: readonly ConsoleCommand[] = [
     usage: 'core show hints',
     help: 'Show dialplan hints',
     async run(client) {
-      const hints = await client.hints()
+      const hints = await client.request('listHints')
       if (hints.length === 0) return ['There are no registered dialplan hints']
       return [
         '',
@@ -90,7 +93,7 @@ export const consoleCommands: readonly ConsoleCommand[] = [
     usage: 'core show hint <exten>',
     help: 'Show dialplan hint',
     async run(client, [extension = '']) {
-      const found = (await client.hints()).filter((hint) =>
+      const found = (await client.request('listHints')).filter((hint) =>
         hint.extension.toLowerCase().startsWith(extension.toLowerCase()),
       )
       return [
@@ -117,9 +120,9 @@ export const consoleCommands: readonly ConsoleCommand[] = [
     help: 'Show core settings',
     async run(client) {
       const [node, settings, { level }] = await Promise.all([
-        client.node(),
-        client.settings(),
-        client.logLevel(),
+        client.request('getNode'),
+        client.request('listSettings'),
+        client.request('getLogLevel'),
       ])
       const formatSetting = (name: string, value: string): string =>
         `${`  ${name}:`.padEnd(30)} ${value}`
@@ -147,7 +150,7 @@ export const consoleCommands: readonly ConsoleCommand[] = [
   {
     usage: 'core show version',
     help: 'Display the version',
-    run: async (client) => [`Lampfield ${(await client.node()).version}`],
+    run: async (client) => [`Lampfield ${(await client.request('getNode')).version}`],
   },
   {
     usage: 'core set debug <level>',
@@ -157,7 +160,7 @@ export const consoleCommands: readonly ConsoleCommand[] = [
       if (!isOn && !/^(0|off)$/i.test(level)) {
         throw invalidArgument('the level must be a number or "off"')
       }
-      await client.setLogLevel(isOn ? 'debug' : 'info')
+      await client.request('setLogLevel', { query: { level: isOn ? 'debug' : 'info' } })
       return [`Core debug is now ${isOn ? '1' : 'OFF'}.`]
     },
   },
@@ -165,7 +168,8 @@ export const consoleCommands: readonly ConsoleCommand[] = [
     usage: 'devstate list',
     help: 'List the custom device states of the cluster',
     async run(client) {
-      const devices = (await client.deviceStates()).filter(({ name }) => isCustomDevice(name))
+      const allDevices = await client.request('listDeviceStates', { query: {} })
+      const devices = allDevices.filter(({ name }) => isCustomDevice(name))
       const dashes = '-'.repeat(69)
       return [
         '',
@@ -189,7 +193,10 @@ export const consoleCommands: readonly ConsoleCommand[] = [
           "The devstate command can only be used to set 'Custom:' device state!",
         )
       }
-      await client.setDeviceState(device, parseDeviceState(state))
+      await client.request('setDeviceState', {
+        key: device,
+        query: { deviceState: parseDeviceState(state) },
+      })
       return [`Changing ${device.slice('Custom:'.length)} to ${state.toUpperCase()}`]
     },
   },
@@ -197,13 +204,19 @@ export const consoleCommands: readonly ConsoleCommand[] = [
     usage: 'database show [family] [keytree]',
     help: 'Show the values that all servers share',
     run: async (client, args) =>
-      formatAsteriskListing(await client.values(args.length === 0 ? undefined : args.join('/'))),
+      formatAsteriskListing(
+        await client.request('listValues', {
+          query: { family: args.length === 0 ? undefined : args.join('/') },
+        }),
+      ),
   },
   {
     usage: 'database get <family> <key>',
     help: 'Get a shared value',
     async run(client, args) {
-      const found = await client.value(args.join('/'))
+      const found = await client
+        .request('getValue', { key: args.join('/') })
+        .catch(ifNotFound(undefined))
       if (found === undefined) throw invalidArgument('Database entry not found.')
       return [`Value: ${found.value}`]
     },
@@ -212,7 +225,7 @@ export const consoleCommands: readonly ConsoleCommand[] = [
     usage: 'database put <family> <key> <value>',
     help: 'Add or update a shared value',
     async run(client, [family, key, value = '']) {
-      await client.putValue(`${family}/${key}`, value)
+      await client.request('putValue', { key: `${family}/${key}`, query: { value } })
       return ['Updated database successfully']
     },
   },
@@ -220,7 +233,7 @@ export const consoleCommands: readonly ConsoleCommand[] = [
     usage: 'database del <family> <key>',
     help: 'Remove a shared value',
     async run(client, args) {
-      if (!(await client.deleteValue(args.join('/')))) {
+      if (!(await wasFound(client.request('deleteValue', { key: args.join('/') })))) {
         throw invalidArgument('Database entry does not exist.')
       }
       return ['Database entry removed.']
@@ -230,7 +243,9 @@ export const consoleCommands: readonly ConsoleCommand[] = [
     usage: 'database deltree <family> [keytree]',
     help: 'Remove a family of shared values',
     async run(client, args) {
-      const { total } = await client.deleteValues(args.join('/'))
+      const { total } = await client.requestBulk('deleteValues', {
+        query: { family: args.join('/') },
+      })
       if (total === 0) throw invalidArgument('Database entries do not exist.')
       return [`${total} database entries removed.`]
     },
@@ -307,7 +322,7 @@ export class AsteriskStyleConsole {
    */
   async interact(): Promise<number> {
     const { stdin, stdout } = this.terminal
-    const { name, version, pid } = await this.client.node()
+    const { name, version, pid } = await this.client.request('getNode')
     const isTerminal = stdin.isTTY === true && stdout.isTTY === true
     const completer = async (line: string): Promise<[string[], string]> => {
       const words = line.split(/\s+/)

@@ -3,7 +3,7 @@
  * and the `hints` command.
  */
 import type { ApiClient } from '../../api/client/client.ts'
-import { ifUnsubscribed } from '../../api/client/fallbacks.ts'
+import { ifUnsubscribed, wasFound } from '../../api/client/fallbacks.ts'
 import { parseDeviceState } from '../../../pbx/states/device-state.ts'
 import { shellQuote } from '../../../engine/model/name.ts'
 import { colourize, formatTable, formatTime, printWarning } from '../../user-io/terminal.ts'
@@ -21,7 +21,7 @@ export const deviceCommands: readonly Command[] = [
     examples: ["devices 'PJSIP/*'", 'devices --server lyon'],
     request: ({ client, args: [pattern], options: { server } }) =>
       server === undefined
-        ? client.deviceStates(pattern)
+        ? client.request('listDeviceStates', { query: { pattern } })
         : fetchReportedDevices(server, pattern, client),
     show(devices: readonly ReportedDevice[], output) {
       const [first] = devices
@@ -56,7 +56,7 @@ export const deviceCommands: readonly Command[] = [
     summary: 'Print the state of a device',
     help: 'Prints the cluster state of a device. It is INVALID if no live server reports the device.',
     examples: ['get Custom:mystate'],
-    request: ({ client, args: [device] }) => client.deviceState(device),
+    request: ({ client, args: [device] }) => client.request('getDeviceState', { key: device }),
     show: ({ state }, output) => colourize(output, state),
   }),
   query({
@@ -64,7 +64,8 @@ export const deviceCommands: readonly Command[] = [
     summary: 'List the servers where a phone is reachable',
     help: 'Prints the servers where a phone can be reached now, the best one first. Exits with 1 if there is none. A dialplan can make the same query over HTTP.',
     examples: ['where PJSIP/alice'],
-    request: ({ client, args: [device] }) => client.locateDevice(device),
+    request: ({ client, args: [device] }) =>
+      client.request('whereIsDevice', { key: device, query: {} }),
     show: (locations, output) =>
       locations.length === 0
         ? 'no live server can reach this device'
@@ -84,7 +85,10 @@ export const deviceCommands: readonly Command[] = [
     examples: ['set Custom:mystate INUSE', 'set Custom:backup INUSE --for 30s'],
     async run({ client, args: [device, state], options, terminal }) {
       const newState = parseDeviceState(state)
-      await client.setDeviceState(device, newState, parseTtlOption(options))
+      await client.request('setDeviceState', {
+        key: device,
+        query: { deviceState: newState, ttlMs: parseTtlOption(options) },
+      })
 
       // `--for` marks a script that reports its share of a lamp. Cron would mail every warning.
       const isClearedByHand = !isLit(newState) && options.for === undefined
@@ -110,9 +114,9 @@ export const deviceCommands: readonly Command[] = [
       // Unsetting normally removes only the state that this server reports. For a switch,
       // recognisable by `setBy`, unsetting deletes the state on all servers.
       const { setBy } = await client
-        .explain('device_state', device)
+        .request('explain', { key: device, query: { channel: 'device_state' } })
         .catch(ifUnsubscribed({ setBy: undefined }))
-      if (!(await client.unsetDeviceState(device))) {
+      if (!(await wasFound(client.request('unsetDeviceState', { key: device })))) {
         terminal.stderr.write(`this server does not report ${device}\n`)
       } else if (setBy !== undefined) terminal.stdout.write(`deleted ${device} on all servers\n`)
     },
@@ -121,7 +125,7 @@ export const deviceCommands: readonly Command[] = [
     usage: 'hints',
     summary: 'List hints and their states',
     help: 'Lists extensions with their devices, and what phones show for them.',
-    request: ({ client }) => client.hints(),
+    request: ({ client }) => client.request('listHints'),
     show: (hints, output) =>
       hints.length === 0
         ? 'there are no hints: "lampfield config sample" shows how to write them'
@@ -140,7 +144,9 @@ const isLit = (state: unknown): boolean => litStates.has(state)
 /** Returns a warning if other servers keep a lamp on that this server has just tried to turn off. */
 async function findStillLitWarning(device: string, client: ApiClient): Promise<string | undefined> {
   // The state is already set, so the command succeeds even if the node cannot explain it.
-  const explanation = await client.explain('device_state', device).catch(() => undefined)
+  const explanation = await client
+    .request('explain', { key: device, query: { channel: 'device_state' } })
+    .catch(() => undefined)
   if (explanation === undefined || !isLit(explanation.value)) return undefined
 
   const { key, entries } = explanation
@@ -170,7 +176,8 @@ async function fetchReportedDevices(
   pattern: string | undefined,
   client: ApiClient,
 ): Promise<ReportedDevice[]> {
-  return (await client.entries(server, pattern)).map(({ key, value, time, status }) => ({
+  const entries = await client.request('listEntries', { query: { server, pattern } })
+  return entries.map(({ key, value, time, status }) => ({
     name: key,
     state: String(value),
     time,

@@ -1,7 +1,9 @@
 /** The diagnostic commands `check`, `bench`, `settings` and `asterisk status`. */
 import type { BridgeStatus } from '../../../pbx/bridge/bridge.ts'
 import type { ApiClient } from '../../api/client/client.ts'
+import { requestBridgeStatus } from '../../setup/asterisk/inspect/running-node.ts'
 import { ifNotFound } from '../../api/client/fallbacks.ts'
+import { timeoutMsOf } from '../../api/route-table.ts'
 import type { Check, NodeInfo } from '../../api/schemas.ts'
 import { formatConditions, severities, type Condition } from '../../../engine/model/condition.ts'
 import { conditionKinds } from '../../user-io/conditions.ts'
@@ -10,6 +12,12 @@ import { formatProblemLine, severityOf } from '../../user-io/severity.ts'
 import { colourize, formatTable, type Output } from '../../user-io/terminal.ts'
 import { query, type CommandContext, type Command } from '../command.ts'
 import { findPendingRestart } from '../release.ts'
+
+/**
+ * The timeout of `bench` grows by this much for each test change. The daemon first times a sync with
+ * the other servers, and then waits up to two seconds for them to acknowledge the change.
+ */
+const timeoutPerTestChangeMs = 5000
 
 export const healthCommands: readonly Command[] = [
   query({
@@ -30,8 +38,11 @@ export const healthCommands: readonly Command[] = [
     summary: 'Measure the latency to each server',
     help: 'Measures how long a change takes to reach each connected server. The test changes no device or value. RTT is the round-trip time of a request without a change, for comparison.',
     options: { '--changes <number>': 'the number of changes to measure (default: 20)' },
-    request: ({ client, options: { changes = '20' } }) =>
-      client.roundTrips(parseWholeNumber(changes, 1, 1000)),
+    request({ client, options }) {
+      const changes = parseWholeNumber(options.changes ?? '20', 1, 1000)
+      const timeoutMs = timeoutMsOf('timeRoundTrips') + changes * timeoutPerTestChangeMs
+      return client.request('timeRoundTrips', { query: { changes }, timeoutMs })
+    },
     show: ({ changes, members }, output) =>
       members.length === 0
         ? 'no other server is connected'
@@ -50,7 +61,7 @@ export const healthCommands: readonly Command[] = [
     usage: 'settings',
     summary: 'List the settings of the running node',
     help: 'Lists the settings of the running node, and where each one comes from.',
-    request: ({ client }) => client.settings(),
+    request: ({ client }) => client.request('listSettings'),
     show: (settings, output) =>
       formatTable(output, settings, {
         SETTING: ({ name }) => name,
@@ -81,7 +92,7 @@ export const healthCommands: readonly Command[] = [
 
 /** Fetches the status of the node's bridge, or undefined if the node has none. */
 export function fetchBridgeStatus(client: ApiClient): Promise<BridgeStatus | undefined> {
-  return client.asterisk<BridgeStatus>().catch(ifNotFound(undefined))
+  return requestBridgeStatus(client).catch(ifNotFound(undefined))
 }
 
 /**
@@ -125,10 +136,10 @@ async function runCheck(
   context: CommandContext<{ readonly others?: string }>,
 ): Promise<CheckResult> {
   const { client, options } = context
-  const report = await client.check()
-  // Query the node only after `client.check()`, which waits for a starting node to become ready. An
+  const report = await client.request('check')
+  // Query the node only after the check, which waits for a starting node to become ready. An
   // earlier query could return problems that only exist during startup.
-  const [node, bridge] = await Promise.all([client.node(), fetchBridgeStatus(client)])
+  const [node, bridge] = await Promise.all([client.request('getNode'), fetchBridgeStatus(client)])
 
   const requiredCount = parseWholeNumber(options.others ?? '0', 0, 1000)
   const quorumProblems = await findQuorumProblems(report, requiredCount, client)
@@ -178,7 +189,7 @@ async function countRelayed({ members }: Check, client: ApiClient): Promise<numb
   const unreachable = members.filter(({ verdict }) => verdict === 'unreachable')
   if (unreachable.length === 0) return 0
 
-  const relayed = (await client.members()).filter(
+  const relayed = (await client.request('listMembers')).filter(
     ({ entity, name, status, connected }) =>
       status === 'alive' &&
       !connected &&

@@ -1,4 +1,5 @@
 /** The commands that read and change the voicemail counts behind MWI lamps. */
+import { ifNotFound, wasFound } from '../../api/client/fallbacks.ts'
 import { maxMessageCount, parseMailbox } from '../../../pbx/states/mailbox.ts'
 import { parseWholeNumber } from '../../daemon/configuration/value-parsers.ts'
 import { formatTable } from '../../user-io/terminal.ts'
@@ -8,7 +9,7 @@ const listMailboxes = query({
   usage: 'mailboxes',
   summary: 'List mailboxes and their message counts',
   help: 'Lists the message counts (MWI) of all mailboxes.',
-  request: ({ client }) => client.mailboxes(),
+  request: ({ client }) => client.request('listMailboxes'),
   show: (mailboxes, output) =>
     mailboxes.length === 0
       ? 'no server reports a mailbox'
@@ -27,8 +28,8 @@ export const mailboxCommands: readonly Command[] = [
     summary: 'Print the message counts of a mailbox',
     help: 'Prints the message counts of a mailbox. Exits with 1 if no counts are known. Counts remain when the server that reported them stops or crashes.',
     examples: ['mwi get 100@default'],
-    request: async ({ client, args: [mailbox] }) =>
-      (await client.mailbox(parseMailbox(mailbox))) ?? null,
+    request: ({ client, args: [mailbox] }) =>
+      client.request('getMailbox', { key: parseMailbox(mailbox) }).catch(ifNotFound(null)),
     show: (counts) =>
       counts === null
         ? 'no message counts are known for this mailbox'
@@ -41,9 +42,12 @@ export const mailboxCommands: readonly Command[] = [
     help: 'Sets the numbers of new and old messages that this server reports for a mailbox.',
     examples: ['mwi set 100@default 2 1', 'mwi set 100@default 0'],
     run: ({ client, args: [mailbox, newMessages, oldMessages = '0'] }) =>
-      client.setMailbox(parseMailbox(mailbox), {
-        newMessages: parseWholeNumber(newMessages, 0, maxMessageCount),
-        oldMessages: parseWholeNumber(oldMessages, 0, maxMessageCount),
+      client.request('setMailbox', {
+        key: parseMailbox(mailbox),
+        query: {
+          newMessages: parseWholeNumber(newMessages, 0, maxMessageCount),
+          oldMessages: parseWholeNumber(oldMessages, 0, maxMessageCount),
+        },
       }),
   }),
   command({
@@ -53,8 +57,11 @@ export const mailboxCommands: readonly Command[] = [
     examples: ['mwi unset 100@default'],
     async run({ client, args: [mailbox], terminal }) {
       const name = parseMailbox(mailbox)
-      if (await client.unsetMailbox(name)) terminal.stdout.write(`deleted ${name} on all servers\n`)
-      else terminal.stderr.write(`no server reports ${name}\n`)
+      if (await wasFound(client.request('unsetMailbox', { key: name }))) {
+        terminal.stdout.write(`deleted ${name} on all servers\n`)
+      } else {
+        terminal.stderr.write(`no server reports ${name}\n`)
+      }
     },
   }),
 ]

@@ -2,7 +2,7 @@
  * Three CLI commands: `members` lists the cluster's servers, `channels` lists the channels, and
  * `forget` removes a decommissioned server.
  */
-import { ifUnsubscribed } from '../../api/client/fallbacks.ts'
+import { ifUnsubscribed, wasFound } from '../../api/client/fallbacks.ts'
 import type { Member } from '../../api/schemas.ts'
 import { formatDuration, colourize, formatTable, type Output } from '../../user-io/terminal.ts'
 import { command, query, type Command } from '../command.ts'
@@ -12,7 +12,7 @@ export const memberCommands: readonly Command[] = [
     usage: 'members',
     summary: 'List the servers of the cluster',
     help: 'Lists the servers of the cluster, as this node sees them. DURATION is how long a server has had its status. PROXIMITY is far across a WAN link, and near otherwise. TIMEOUT is how long a server can be silent before its states are discarded.',
-    request: ({ client }) => client.members(),
+    request: ({ client }) => client.request('listMembers'),
     show(members, output) {
       const listing = formatTable(output, members, {
         ENTITY: ({ entity }) => entity,
@@ -42,7 +42,7 @@ export const memberCommands: readonly Command[] = [
     usage: 'channels',
     summary: 'List the event channels',
     help: 'Lists the event channels of this node, with the number of servers that publish and subscribe to them.',
-    request: ({ client }) => client.channels(),
+    request: ({ client }) => client.request('listChannels'),
     show: (channels, output) =>
       formatTable(output, channels, {
         CHANNEL: ({ channel }) => channel,
@@ -64,9 +64,9 @@ export const memberCommands: readonly Command[] = [
       // the user which ones were deleted. The list is empty if the node does not subscribe to
       // mailbox events.
       const fetchMailboxNames = async (): Promise<string[]> =>
-        (await client.mailboxes().catch(ifUnsubscribed([]))).map(({ name }) => name)
+        (await client.request('listMailboxes').catch(ifUnsubscribed([]))).map(({ name }) => name)
       const mailboxesBefore = await fetchMailboxNames()
-      if (!(await client.forget(server))) {
+      if (!(await wasFound(client.request('forgetServer', { key: server })))) {
         terminal.stderr.write(`there is no server ${server}: "lampfield members" lists them\n`)
         return false
       }

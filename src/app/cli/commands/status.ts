@@ -50,10 +50,10 @@ export const statusCommand: Command = query({
 
 async function readStatus(context: CommandContext): Promise<StatusReport> {
   const { client } = context
-  const node = await client.node()
+  const node = await client.request('getNode')
   const [members, channels, bridge] = await Promise.all([
-    client.members(),
-    client.channels(),
+    client.request('listMembers'),
+    client.request('listChannels'),
     fetchBridgeStatus(client),
   ])
 

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
-import { ifUnreachable } from '../../api/client/fallbacks.ts'
+import { ifNotFound, ifUnreachable } from '../../api/client/fallbacks.ts'
 import type { DeviceState } from '../../../pbx/states/device-state.ts'
 import { generateKeyFile } from '../../../engine/model/key-file.ts'
 import { colourOf, formatDuration, colourize, type Output } from '../../user-io/terminal.ts'
@@ -118,7 +118,7 @@ export class DemoCluster {
 
     while (performance.now() < deadline) {
       const memberLists = this.servers.map(({ client }) =>
-        client.members().catch(ifUnreachable([])),
+        client.request('listMembers').catch(ifUnreachable([])),
       )
       const members = (await Promise.all(memberLists)).flat()
       if (!members.some(({ status, distance }) => status === 'alive' && distance === 'far')) return
@@ -155,9 +155,11 @@ export class DemoCluster {
 
 async function fetchServerView(server: DemoServer): Promise<ServerView> {
   const { client } = server
-  const members = await client.members()
-  const { state } = await client.deviceState(demoDevice)
-  const sharedValue = await client.value(demoValueKey)
+  const members = await client.request('listMembers')
+  const { state } = await client.request('getDeviceState', { key: demoDevice })
+  const sharedValue = await client
+    .request('getValue', { key: demoValueKey })
+    .catch(ifNotFound(undefined))
 
   const liveNames = members.filter(({ status }) => status !== 'dead').map(({ name }) => name)
   return { server, state, value: sharedValue?.value, liveNames: liveNames.sort() }

@@ -41,12 +41,18 @@ export async function startPhones(server: DemoServer, serverIndex: number): Prom
   const devices: string[] = []
   for (const [index, name] of (phoneNames[serverIndex] ?? []).entries()) {
     const extension = 100 * (serverIndex + 1) + index + 1
-    await server.client.putValue(`cidname/${extension}`, name)
+    await server.client.request('putValue', { key: `cidname/${extension}`, query: { value: name } })
     devices.push(`PJSIP/${extension}`)
   }
   if (serverIndex === 0) {
-    await server.client.setDeviceState(`Custom:DND${extensionWithDnd}`, 'BUSY')
-    await server.client.setMailbox('103@default', { newMessages: 2, oldMessages: 0 })
+    await server.client.request('setDeviceState', {
+      key: `Custom:DND${extensionWithDnd}`,
+      query: { deviceState: 'BUSY' },
+    })
+    await server.client.request('setMailbox', {
+      key: '103@default',
+      query: { newMessages: 2, oldMessages: 0 },
+    })
   }
   void simulateCalls(server, devices)
 }
@@ -67,7 +73,10 @@ async function simulateCalls({ client }: DemoServer, devices: readonly string[])
       // Report all phones every time, as Asterisk would, so that a restarted node learns their
       // states again.
       for (const { device, cycle, phase } of phones) {
-        await client.setDeviceState(device, cycle[phase % cycle.length] ?? 'NOT_INUSE')
+        await client.request('setDeviceState', {
+          key: device,
+          query: { deviceState: cycle[phase % cycle.length] ?? 'NOT_INUSE' },
+        })
       }
     } catch (error) {
       // Ignore API errors, which occur while the server is killed or still starting.

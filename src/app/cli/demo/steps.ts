@@ -41,12 +41,17 @@ export function createSteps(cluster: DemoCluster) {
     },
     set: {
       description: `pbx1 sets ${demoDevice} to INUSE, and all show it.`,
-      action: () => pbx1.client.setDeviceState(demoDevice, 'INUSE'),
+      action: () =>
+        pbx1.client.request('setDeviceState', { key: demoDevice, query: { deviceState: 'INUSE' } }),
       expectedStates: ['INUSE', 'INUSE', 'INUSE'],
     },
     combine: {
       description: 'pbx3 sets it to RINGING. All combine the two as Asterisk does.',
-      action: () => pbx3.client.setDeviceState(demoDevice, 'RINGING'),
+      action: () =>
+        pbx3.client.request('setDeviceState', {
+          key: demoDevice,
+          query: { deviceState: 'RINGING' },
+        }),
       expectedStates: ['RINGINUSE', 'RINGINUSE', 'RINGINUSE'],
     },
     kill: {
@@ -70,11 +75,17 @@ export function createSteps(cluster: DemoCluster) {
     diverge: {
       description: `Both sides change the lamp and the shared value ${demoValueKey}: first to Ann, then to Bob.`,
       async action() {
-        await pbx2.client.putValue(demoValueKey, 'Ann')
+        await pbx2.client.request('putValue', { key: demoValueKey, query: { value: 'Ann' } })
         const writer = pbx1.isStarted ? pbx1 : pbx2
-        await writer.client.setDeviceState(demoDevice, 'RINGING')
-        await pbx3.client.setDeviceState(demoDevice, 'INUSE')
-        await pbx3.client.putValue(demoValueKey, 'Bob')
+        await writer.client.request('setDeviceState', {
+          key: demoDevice,
+          query: { deviceState: 'RINGING' },
+        })
+        await pbx3.client.request('setDeviceState', {
+          key: demoDevice,
+          query: { deviceState: 'INUSE' },
+        })
+        await pbx3.client.request('putValue', { key: demoValueKey, query: { value: 'Bob' } })
       },
       expectedStates: ['RINGING', 'RINGING', 'INUSE'],
     },

@@ -27,7 +27,7 @@ import { readHints } from './inspect/dialplan.ts'
 import { IncompleteListingError } from './inspect/listing.ts'
 import { LogTail } from './inspect/logs.ts'
 import { NodeConf } from './inspect/node-conf.ts'
-import { undefinedIfUnavailable } from './inspect/running-node.ts'
+import { requestBridgeStatus, undefinedIfUnavailable } from './inspect/running-node.ts'
 import { planSetup, type SetupPlan } from './plan/plan.ts'
 import { inspectAsterisk } from './inspect/running-asterisk.ts'
 
@@ -60,15 +60,19 @@ export async function readAsteriskStatus(
   flags: Flags,
   env: NodeJS.ProcessEnv,
 ): Promise<AsteriskStatus> {
-  if (flags['node'] !== undefined) return client.asterisk()
-  const status = await client.asterisk<BridgeStatus>().catch(async (error: unknown) => {
+  if (flags['node'] !== undefined) return client.request('getAsterisk') as Promise<never>
+  const status = await requestBridgeStatus(client).catch(async (error: unknown) => {
     if (!(error instanceof LampfieldError)) throw error
     const { problems, unchecked } = await diagnose(client, undefined, flags, env)
     const causes = [...problems, ...unchecked]
     throw causes.length === 0 ? error : new CommandError([error.message, ...causes].join('\n'))
   })
   const nodeProblems = isRoot()
-    ? formatProblemsFor('asterisk status', status.problems, (await client.node()).conditions)
+    ? formatProblemsFor(
+        'asterisk status',
+        status.problems,
+        (await client.request('getNode')).conditions,
+      )
     : status.problems
 
   // Look for connection problems and misspelled hints concurrently. If Asterisk hangs, the user
@@ -246,7 +250,11 @@ async function hasWrongTrunkLamp(
 ): Promise<boolean> {
   for (const device of [...planned, ...listed]) {
     if (planned.includes(device) && listed.includes(device)) continue
-    const entries = (await undefinedIfUnavailable(client.explain('device_state', device)))?.entries
+    const explanation = client.request('explain', {
+      key: device,
+      query: { channel: 'device_state' },
+    })
+    const entries = (await undefinedIfUnavailable(explanation))?.entries
     if (entries?.some(({ status, counted }) => counted && status !== 'self')) return true
   }
   return false

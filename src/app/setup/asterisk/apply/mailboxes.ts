@@ -3,6 +3,7 @@
  * the other servers would go on showing counts that are never updated again. A deletion cannot be
  * rolled back, so this step runs only after `--undo` has committed its file changes.
  */
+import { wasFound } from '../../../api/client/fallbacks.ts'
 import type { ApiClient } from '../../../api/client/client.ts'
 import type { EntryView } from '../../../api/schemas.ts'
 import { undefinedIfUnavailable, isNodeRunning } from '../inspect/running-node.ts'
@@ -34,7 +35,7 @@ export interface OwnMailbox {
  */
 export async function readOwnMailboxes(client: ApiClient): Promise<OwnMailbox[]> {
   const ownMailboxes: OwnMailbox[] = []
-  for (const { name } of (await undefinedIfUnavailable(client.mailboxes())) ?? []) {
+  for (const { name } of (await undefinedIfUnavailable(client.request('listMailboxes'))) ?? []) {
     const newest = await fetchNewestEntry(client, name)
     if (newest?.status === 'self') ownMailboxes.push({ name, entity: newest.entity })
   }
@@ -61,10 +62,10 @@ export async function deleteOwnMailboxes(
 
   // Let the node sync with the cluster before deleting anything. Another server may have reported
   // newer counts for a mailbox while the node was down.
-  await pollUntil(async () => (await client.node()).joined, joinTimeoutMs)
+  await pollUntil(async () => (await client.request('getNode')).joined, joinTimeoutMs)
   for (const { name, entity } of mailboxes) {
     const newest = await fetchNewestEntry(client, name)
-    if (newest?.entity === entity) await client.unsetMailbox(name)
+    if (newest?.entity === entity) await wasFound(client.request('unsetMailbox', { key: name }))
   }
   return []
 }
@@ -73,6 +74,6 @@ async function fetchNewestEntry(
   client: ApiClient,
   mailbox: string,
 ): Promise<EntryView | undefined> {
-  const { entries } = await client.explain('mwi', mailbox)
+  const { entries } = await client.request('explain', { key: mailbox, query: { channel: 'mwi' } })
   return entries.toSorted((a, b) => b.time - a.time)[0]
 }

@@ -4,13 +4,12 @@
  * `Custom:` device would otherwise revert to the state that was last set on this server.
  */
 import { dayNightSwitchFormat } from '../../../../pbx/bridge/astdb/keys.ts'
-import type { BridgeStatus } from '../../../../pbx/bridge/bridge.ts'
 import { DeviceFilter } from '../../../../pbx/bridge/state/device-context.ts'
 import type { ApiClient } from '../../../api/client/client.ts'
 import type { DeviceState } from '../../../api/schemas.ts'
 import type { NodeConf } from '../inspect/node-conf.ts'
 import type { Pbx } from '../inspect/pbx.ts'
-import { undefinedIfUnavailable } from '../inspect/running-node.ts'
+import { requestBridgeStatus, undefinedIfUnavailable } from '../inspect/running-node.ts'
 import { runAsteriskCommand } from '../../subprocess.ts'
 import { databaseFormat, readListing } from '../inspect/listing.ts'
 
@@ -26,11 +25,12 @@ export async function readSharedSwitches(
   client: ApiClient,
   nodeConf: NodeConf,
 ): Promise<DeviceState[]> {
-  const bridge = await undefinedIfUnavailable(client.asterisk<BridgeStatus>())
+  const bridge = await undefinedIfUnavailable(requestBridgeStatus(client))
   if (bridge?.connected !== true) return []
 
   const filter = new DeviceFilter(nodeConf.settings, nodeConf.isSharedSwitch)
-  const devices = (await undefinedIfUnavailable(client.deviceStates('Custom:*'))) ?? []
+  const listing = client.request('listDeviceStates', { query: { pattern: 'Custom:*' } })
+  const devices = (await undefinedIfUnavailable(listing)) ?? []
   return devices.filter(({ name }) => filter.isSharedSwitch(name) && filter.allowsOutbound(name))
 }
 

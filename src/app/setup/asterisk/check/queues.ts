@@ -54,8 +54,8 @@ function* parseMembers(listing: string): Generator<QueueMember> {
 async function isRemotePhone(client: ApiClient, device: string): Promise<boolean> {
   if (!/^\w+\//.test(device)) return false
 
-  const entries =
-    (await undefinedIfUnavailable(client.explain('device_state', device)))?.entries ?? []
+  const explanation = client.request('explain', { key: device, query: { channel: 'device_state' } })
+  const entries = (await undefinedIfUnavailable(explanation))?.entries ?? []
   const isLocal = entries.some(({ status, value }) => status === 'self' && value !== 'INVALID')
   return entries.length > 0 && !isLocal
 }

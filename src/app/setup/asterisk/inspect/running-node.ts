@@ -22,10 +22,14 @@ export async function undefinedIfUnavailable<Result>(
 }
 
 export async function isNodeRunning(client: ApiClient): Promise<boolean> {
-  return (await undefinedIfUnavailable(client.node())) !== undefined
+  return (await undefinedIfUnavailable(client.request('getNode'))) !== undefined
 }
+
+/** Rejects with `not-found` if the daemon runs without a bridge. */
+export const requestBridgeStatus = (client: ApiClient): Promise<BridgeStatus> =>
+  client.request('getAsterisk') as Promise<never>
 
 /** Returns the SIP address on which the node currently listens for Asterisk, if there is one. */
 export async function readBoundAddress(client: ApiClient): Promise<string | undefined> {
-  return (await undefinedIfUnavailable(client.asterisk<BridgeStatus>()))?.sipListen
+  return (await undefinedIfUnavailable(requestBridgeStatus(client)))?.sipListen
 }

@@ -30,7 +30,7 @@ export async function verifyCluster(client: ApiClient): Promise<ClusterReport> {
   await pollUntil(async () => {
     // Not every alarm may end the wait. Joining raises one of its own, and a node without other
     // members needs a few seconds more for the alarm that names the cause, such as a firewall.
-    const { conditions } = await client.node()
+    const { conditions } = await client.request('getNode')
     const isJoining = conditions.some(({ kind }) => kind === 'joining')
     const isIsolated = conditions.some(({ kind }) => kind === 'alone' || kind === 'unheard')
 
@@ -43,13 +43,15 @@ export async function verifyCluster(client: ApiClient): Promise<ClusterReport> {
 }
 
 export async function readClusterReport(client: ApiClient): Promise<ClusterReport> {
-  const otherMembers = (await client.members()).filter(({ status }) => status === 'alive')
-  const check = await client.check()
+  const otherMembers = (await client.request('listMembers')).filter(
+    ({ status }) => status === 'alive',
+  )
+  const check = await client.request('check')
 
   // Read the alarms from a fresh member list, because a new one may have been raised while
-  // `client.check()` was running.
-  const alarms = (await client.members()).flatMap(({ alarmDetails }) => alarmDetails)
+  // the check was running.
+  const alarms = (await client.request('listMembers')).flatMap(({ alarmDetails }) => alarmDetails)
   const isBehindFirewall = alarms.some(({ cause }) => cause === 'firewall')
-  const { conditions } = await client.node()
+  const { conditions } = await client.request('getNode')
   return { otherMembers, check, conditions, isBehindFirewall }
 }

@@ -2,10 +2,10 @@
  * Verifies that `lampfield asterisk setup` has worked, by waiting until the restarted node reports
  * that a state has travelled to Asterisk and back.
  */
-import type { BridgeStatus } from '../../../../pbx/bridge/bridge.ts'
 import { formatProblemsFor } from '../../../../pbx/bridge/problems.ts'
 import { formatAddress, type AsteriskSettings } from '../../../../pbx/bridge/settings.ts'
 import type { ApiClient } from '../../../api/client/client.ts'
+import { requestBridgeStatus } from '../inspect/running-node.ts'
 import { LampfieldError } from '../../../../engine/model/error.ts'
 import { pollUntil } from '../../wait.ts'
 
@@ -49,7 +49,7 @@ export async function verifyRoundTrip(
 
 async function observeBridge(client: ApiClient, settings: AsteriskSettings): Promise<Observation> {
   try {
-    const { sipListen, problems, link, roundTrip } = await client.asterisk<BridgeStatus>()
+    const { sipListen, problems, link, roundTrip } = await requestBridgeStatus(client)
     const plannedAddress = formatAddress(settings.sipListen)
     if (sipListen !== plannedAddress) {
       return { problems: [`The node listens at ${sipListen}, and not at ${plannedAddress}.`] }
@@ -58,7 +58,7 @@ async function observeBridge(client: ApiClient, settings: AsteriskSettings): Pro
     const isAnswered = link === 'refused' || link === 'in step'
     const advice = isAnswered ? [] : [formatBanAdvice(settings)]
     if (problems.length > 0) {
-      const { conditions } = await client.node()
+      const { conditions } = await client.request('getNode')
       return {
         problems: [...formatProblemsFor('asterisk setup', problems, conditions), ...advice],
         isRefused: link === 'refused',
