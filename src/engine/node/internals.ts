@@ -16,7 +16,7 @@ import type { Monitor, MonitorPlugins } from '../runtime/monitor.ts'
 import type { Readiness } from '../runtime/readiness.ts'
 
 interface InternalsDependencies {
-  readonly settings: Pick<Settings, 'log' | 'clock'>
+  readonly settings: Pick<Settings, 'log' | 'clock' | 'channels'>
   readonly lifecycle: Lifecycle
   readonly monitorPlugins: MonitorPlugins
   requireSubscribedState(channel: string): ClusterState
@@ -93,6 +93,11 @@ export class NodeInternals {
     const writer = this.#engine.inspected.lasting.winnerOf(channel, key)?.writer
     if (writer === forgettingWriterOf(this.#engine.entity)) return 'self'
     return writer?.startsWith(forgettingWriterOf('')) === true ? 'other' : undefined
+  }
+
+  /** Returns the description of a channel's rule, or undefined if the node lacks the channel. */
+  ruleOf(channel: string): string | undefined {
+    return this.#deps.settings.channels.get(channel)?.rule
   }
 
   /** Returns the server whose entry decides that a key has this value, if there is one. */

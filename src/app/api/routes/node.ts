@@ -2,6 +2,7 @@
  * HTTP routes for the local daemon itself: its status (`/node`), `/settings`, `/stats`,
  * `/logLevel`, and the status of its bridge (`/asterisk`).
  */
+import { latestPatternsOf } from '../../../pbx/states/device-rule.ts'
 import { notFoundError, type Handlers, type RouteDependencies } from './route.ts'
 
 export function nodeHandlers({
@@ -32,6 +33,7 @@ export function nodeHandlers({
         joined: status === 'running' && node.hasJoined(),
         waitingFor: node.internals.readiness.waitingFor,
         conditions: node.internals.monitor.conditions(),
+        latestDevices: latestPatternsOf(node.internals.ruleOf('device_state') ?? ''),
         missing: status === 'running' ? node.internals.missingServers() : [],
         departed: departedServers.map((server) => server.entity),
         departedServers,
