@@ -41,6 +41,12 @@ export class NotFoundError extends Error {}
 /** Thrown when a write gets no response from the daemon, which may still have made the change. */
 export class UnknownOutcomeError extends Error {}
 
+/** Thrown when a change has taken effect, but the daemon cannot save it to its disk. */
+class NotPersistedError extends Error {}
+
+/** The statuses with which a server refuses a body, a URL or headers because of their size. */
+const tooLargeStatuses = [413, 414, 431]
+
 /**
  * Sends a request to the daemon's API. Rejects with an error whose message can be shown to the
  * user.
@@ -67,21 +73,25 @@ export async function sendRequest<Id extends JsonRoute>(
   })
   if (response.ok) return response
   if (response.status === 401) throw new UnauthorizedError('the token was changed, so log in again')
+  if (tooLargeStatuses.includes(response.status)) throw new Error('the text is far too long')
 
   const problem = (await response.json().catch(() => undefined)) as Problem | undefined
   if (problem?.detail === undefined) {
     const message = `the reverse proxy answers with HTTP ${response.status}`
     throw response.status >= 500 ? new NoResponseError(message) : new Error(message)
   }
+  if (problem.code === 'not-kept') throw new NotPersistedError(problem.detail)
   if (response.status === 404) throw new NotFoundError(problem.detail)
   throw response.status === 412 ? new ConflictError(problem.detail) : new Error(problem.detail)
 }
 
 /** Returns a sentence for the user about an error of `sendRequest`. */
-export const describeFailure = (error: Error): string =>
-  error instanceof UnknownOutcomeError
-    ? `It is not known whether that worked, because ${error.message}.`
-    : `That failed: ${error.message}`
+export function describeFailure(error: Error): string {
+  if (error instanceof UnknownOutcomeError) {
+    return `It is not known whether that worked, because ${error.message}.`
+  }
+  return `${error instanceof NotPersistedError ? 'Note that' : 'That failed:'} ${error.message}`
+}
 
 /** Like `sendRequest`, and also reads the response. */
 export async function fetchJson<Id extends JsonRoute>(

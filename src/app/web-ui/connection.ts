@@ -2,6 +2,7 @@
  * Keeps the web UI up to date with the daemon that serves it. State changes arrive as server-sent
  * events, while other data, such as the node's status and the member list, is polled.
  */
+import { createGlobMatcher } from '../../engine/model/name.ts'
 import type { Hint, Member, NodeInfo } from '../api/schemas.ts'
 import { fetchJson, fetchStreamRefusal, UnauthorizedError } from './api.ts'
 import { logFailure } from './browser.ts'
@@ -30,6 +31,11 @@ const timeoutMs = 4000
  * doubles with each refusal, so that hundreds of waiting web UIs cost the daemon little.
  */
 const backoffMs = { first: 5000, max: 60_000 }
+/**
+ * The time at which an absent server was last heard varies between polls, because responses are
+ * delayed. If it varies by more than this, the server has been back in between.
+ */
+const lastHeardToleranceMs = 1000
 const hintsPollIntervalMs = 30_000
 /**
  * The web UI polls for the expiry times of shared values, because extending a value's lifetime
@@ -83,7 +89,7 @@ export class DaemonConnection {
     },
     onOpenFailure: () => void this.#onOpenFailure(),
     onSnapshot: (channel, values) => {
-      this.states.applySnapshot(channel, values)
+      this.states.applySnapshot(channel, values, this.#liveUntil)
       this.#updateOverview({ lastSeenAt: Date.now() })
     },
     onServerNames: (names) => {
@@ -102,7 +108,11 @@ export class DaemonConnection {
       })
     },
   })
+  /** When the outage began to which a server's last known states belong. */
+  readonly #outageTimes = new WeakMap<LampStates, number>()
   readonly #lastFetchedAt = { hints: -Infinity, expiries: -Infinity }
+  /** When the event stream was last interrupted. */
+  #liveUntil = Date.now()
   #isPolling = false
   #consecutiveFailures = 0
   #nextBackoffMs = backoffMs.first
@@ -150,9 +160,11 @@ export class DaemonConnection {
       fetchJson('getNode', { timeoutMs }),
       fetchJson('listMembers', { timeoutMs }),
     ])
+    const polledAt = Date.now()
     const canWrite = headers.get('lampfield-access') !== 'read'
     const servers = [...node.departedServers, ...listMissingServers(node, members), ...members]
     for (const { entity, name } of servers) this.#recordName(entity, name)
+    this.states.isSharedSwitch = createGlobMatcher(...node.latestDevices)
     this.#updateOverview({ node, members, canWrite, lastSeenAt: Date.now() })
 
     if (performance.now() - this.#lastFetchedAt.hints > hintsPollIntervalMs) {
@@ -166,8 +178,8 @@ export class DaemonConnection {
       unlistedEntities.has(lamps.values().next().value?.by)
     const lastKnown = new Map([...this.states.lastKnown].filter(([, lamps]) => isUnlisted(lamps)))
     for (const member of members.filter((each) => !isLiveMember(each) && each.entries > 0)) {
-      const lamps = this.states.lastKnown.get(member.peer) ?? (await fetchLastKnownLamps(member))
-      if (lamps !== undefined) lastKnown.set(member.peer, lamps)
+      const lamps = await this.#loadLastKnownLamps(member, polledAt - member.heardAgoMs)
+      if (lamps !== undefined) lastKnown.set(incarnationOf(member), lamps)
     }
     this.states.updateLastKnownLamps(
       lastKnown,
@@ -177,7 +189,32 @@ export class DaemonConnection {
     void this.#refreshExpiries()
   }
 
+  /** Returns the states that an absent server last reported. They are fetched once per outage. */
+  async #loadLastKnownLamps(member: Member, lastKnownAt: number): Promise<LampStates | undefined> {
+    const cached = this.states.lastKnown.get(incarnationOf(member))
+    const cachedAt = (cached && this.#outageTimes.get(cached)) ?? -Infinity
+    if (Math.abs(lastKnownAt - cachedAt) < lastHeardToleranceMs) return cached
+
+    const query = { server: member.entity, channel: 'device_state' }
+    const response = await fetchJson('listEntries', { query, timeoutMs }).catch((error: unknown) =>
+      logFailure('the last known states were not loaded', error),
+    )
+    if (response === undefined) return undefined
+
+    const lamps = new Map(
+      response.data
+        .filter(({ key }) => !this.states.isSharedSwitch(key))
+        .map(({ key, value }) => [key, { value, by: member.entity, lastKnownAt }]),
+    )
+    this.#outageTimes.set(lamps, lastKnownAt)
+    return lamps
+  }
+
   #updateOverview(changes: Partial<ClusterOverview>): void {
+    const isInterrupted = changes.connection !== undefined && changes.connection !== 'live'
+    if (isInterrupted && this.overview.connection === 'live') {
+      this.#liveUntil = this.overview.lastSeenAt
+    }
     this.overview = { ...this.overview, ...changes }
     this.#onChange()
   }
@@ -247,15 +284,4 @@ export class DaemonConnection {
   }
 }
 
-async function fetchLastKnownLamps({
-  entity,
-  heardAgoMs,
-}: Member): Promise<LampStates | undefined> {
-  const lastKnownAt = Date.now() - heardAgoMs
-  const query = { server: entity, channel: 'device_state' }
-  const response = await fetchJson('listEntries', { query, timeoutMs }).catch((error: unknown) =>
-    logFailure('the last known states were not loaded', error),
-  )
-  if (response === undefined) return undefined
-  return new Map(response.data.map(({ key, value }) => [key, { value, by: entity, lastKnownAt }]))
-}
+const incarnationOf = ({ peer, incarnation }: Member): string => `${peer} ${incarnation}`

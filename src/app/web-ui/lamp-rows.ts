@@ -116,17 +116,21 @@ function rankOf([, [tile]]: TileGroup): number {
 const headingOf = (tile: Tile): string =>
   tile.kind === 'person' ? 'People' : (technologyPrefixPattern.exec(tile.device)?.[1] ?? 'Other')
 
-const labelsOf = ({ kind, text, shortText = text }: Note): readonly string[] =>
-  kind === 'voicemail' ? [text, ...voicemailLabels] : [text, shortText]
+function labelsOf({ kind, text, shortText = text }: Note): readonly string[] {
+  // Only some people on a call have this note. `isOnCall` finds all of them.
+  if (kind === 'call') return []
+  return kind === 'voicemail' ? [text, ...voicemailLabels] : [text, shortText]
+}
 
 function toSearchable(
   tile: Tile,
   live: LiveCluster,
   notesByNumber: ReadonlyMap<string | undefined, readonly Note[]>,
 ): Searchable {
-  const state = tile.lampState.value
+  const isCurrent = tile.lampState.lastKnownAt === undefined
+  const state = isCurrent ? tile.lampState.value : undefined
   const server = live.nameOf(tile.lampState.by)
-  const labels = tile.lampState.lastKnownAt === undefined ? [] : [lastKnownState]
+  const labels = isCurrent ? [] : [lastKnownState]
 
   if (tile.kind === 'device') {
     const { device, name } = tile

@@ -5,7 +5,7 @@
 import type { JSX, RefObject } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 import { isPhone } from '../../pbx/states/device-name.ts'
-import { listMissingServers, listStoppedServers } from './absent-servers.ts'
+import { formatServers, listMissingServers, listStoppedServers } from './absent-servers.ts'
 import {
   groupTiles,
   headingHeight,
@@ -104,9 +104,6 @@ export function LampPanel({
   )
 }
 
-/** The most servers that the note about missing lamps names. */
-const maxServersNamed = 4
-
 /** Names the absent servers that have no grey lamps either, as after a restart of the node. */
 function MissingLamps({
   live: { node, members, states },
@@ -121,10 +118,9 @@ function MissingLamps({
     .map(({ name }) => name)
   if (names.length === 0) return null
 
-  const subject = names.length > maxServersNamed ? `${names.length} servers` : names.join(', ')
   return (
     <p class="banner" id="missing-lamps" data-tone="warn" role="status">
-      The {noun} of <IsolatedText>{subject}</IsolatedText> are missing here, because{' '}
+      The {noun} of <IsolatedText>{formatServers(names)}</IsolatedText> are missing here, because{' '}
       {names.length === 1 ? 'that server is' : 'these servers are'} stopped or unreachable.
     </p>
   )
@@ -224,9 +220,13 @@ function LampGrid({ live, groups, density, onChoose }: LampGridProps): JSX.Eleme
   const topRow = rows.findLast(({ top }) => top <= viewport.top)
   const hasActiveLamp = visibleRows.some(({ tiles }) => tiles.some(isActive))
 
-  const onFocus = (): void => {
-    const firstRow = rows.find(({ top, tiles }) => top >= viewport.top && tiles.length > 0)
-    if (!hasActiveLamp && firstRow !== undefined) setActiveId(idOf(firstRow.tiles[0]!))
+  const onFocus = ({ relatedTarget }: FocusEvent): void => {
+    const isFromSearch = relatedTarget === document.getElementById('search')
+    if (hasActiveLamp && !isFromSearch) return
+
+    const { scrollTop } = listRef.current!
+    const firstRow = rows.find(({ top, tiles }) => top >= scrollTop && tiles.length > 0)
+    if (firstRow !== undefined) setActiveId(idOf(firstRow.tiles[0]!))
   }
   const onKeyDown = (event: KeyboardEvent): void => {
     if (lastRow === undefined) return

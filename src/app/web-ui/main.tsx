@@ -5,7 +5,12 @@
 /*! This page contains Preact (MIT License, Copyright (c) 2015-present Jason Miller). */
 import { render, type JSX } from 'preact'
 import { useMemo, useState } from 'preact/hooks'
-import { listMissingServers, listStoppedServers, type ServerRef } from './absent-servers.ts'
+import {
+  describeLateFollowers,
+  listMissingServers,
+  listStoppedServers,
+  type ServerRef,
+} from './absent-servers.ts'
 import { AgreementButton } from './agreement.tsx'
 import { Banners } from './banners.tsx'
 import { readLocalStorage, reloadWithoutCredentials, writeLocalStorage } from './browser.ts'
@@ -170,7 +175,7 @@ function App(): JSX.Element {
           />
         )}
         <p id="notice" role="status">
-          {notices.notice}
+          {notices.notice?.(describeLateFollowers(node, members))}
         </p>
       </div>
     </NoticesContext.Provider>
@@ -207,6 +212,7 @@ function focusFirstResult(event: KeyboardEvent): void {
   const list = document.querySelector<HTMLElement>('.hits #field, .card.hits ul')
   const firstButton = list?.querySelector<HTMLElement>('li:first-child button')
   const target = firstButton ?? list
+  list?.scrollTo(0, 0)
   target?.focus()
 }
 
@@ -218,5 +224,7 @@ if (!reloadWithoutCredentials()) {
 document.addEventListener('keydown', (event) => {
   if (event.key !== '/' || event.target instanceof HTMLInputElement) return
   event.preventDefault()
-  document.getElementById('search')!.focus()
+  const searchField = document.querySelector<HTMLInputElement>('#search')!
+  searchField.focus()
+  searchField.select()
 })

@@ -5,11 +5,22 @@ import { IsolatedText } from './marks.tsx'
 
 const noticeDurationMs = 6000
 
+/**
+ * Words a notice. The argument names the servers that a change cannot reach now. It can change
+ * while the notice is shown, because the node takes seconds to notice that it is cut off.
+ */
+type Notice = (lateFollowers: string | undefined) => string
+
 export interface Notices {
-  readonly notice: string
+  readonly notice: Notice | undefined
   readonly failures: readonly string[]
   /** Shows a message for a few seconds. */
   readonly showNotice: (message: string) => void
+  /**
+   * Confirms a change that all servers share. While some are absent, shows `partialMessage` and
+   * names them.
+   */
+  readonly showSharedChange: (message: string, partialMessage?: string) => void
   /** Shows a banner until the user dismisses it. */
   readonly showFailure: (message: string) => void
   readonly dismissFailure: (message: string) => void
@@ -21,25 +32,30 @@ export const useNotices = (): Notices => useContext(NoticesContext)!
 
 /** Holds the value of `NoticesContext`. */
 export function useNoticesState(): Notices {
-  const [notice, setNotice] = useState('')
+  const [notice, setNotice] = useState<Notice>()
   const [failures, setFailures] = useState<readonly string[]>([])
   const timer = useRef<ReturnType<typeof setTimeout>>(undefined)
+  const show = (next: Notice): void => {
+    setNotice(() => next)
+    clearTimeout(timer.current)
+    timer.current = setTimeout(() => setNotice(undefined), noticeDurationMs)
+  }
   return {
     notice,
     failures,
-    showNotice(message) {
-      setNotice(message)
-      clearTimeout(timer.current)
-      timer.current = setTimeout(() => setNotice(''), noticeDurationMs)
-    },
+    showNotice: (message) => show(() => message),
+    showSharedChange: (message, partialMessage = message) =>
+      show((lateFollowers) =>
+        lateFollowers === undefined ? `${message}.` : `${partialMessage}. ${lateFollowers}`,
+      ),
     showFailure: (message) => setFailures((shown) => [...new Set([...shown, message])]),
     dismissFailure: (message) => setFailures((shown) => shown.filter((each) => each !== message)),
   }
 }
 
-/** The banners are out of sight for a user who has scrolled down to the values. */
+/** The list of banners scrolls if there are many. */
 const scrollIntoView = (banner: HTMLElement | null): void =>
-  banner?.scrollIntoView({ block: 'center' })
+  banner?.scrollIntoView({ block: 'nearest' })
 
 interface DismissibleBannerProps {
   readonly title: string

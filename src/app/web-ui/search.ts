@@ -1,5 +1,6 @@
 /** Turns the text in the web UI's search field into a filter for lamps and list items. */
 import { createGlobMatcher } from '../../engine/model/name.ts'
+import { isDeviceState } from '../../pbx/states/device-state.ts'
 import { parseCallerId } from '../../pbx/states/phone-number.ts'
 import { stateLabels } from './format.ts'
 import { groupBy } from './group-by.ts'
@@ -23,13 +24,20 @@ export type SearchFilter = (item: Searchable) => boolean
 /** The words that find a mailbox with new messages, and its owner. */
 export const voicemailLabels: readonly string[] = ['new messages', 'voicemails']
 
-const callPhrase = 'on a call'
+const callPhrases = ['on a call', 'on call']
 
 /** Further words for a state: those of the hints, and the halves of "Ringing, in use". */
 const stateSynonyms: Readonly<Record<string, readonly string[]>> = {
   NOT_INUSE: ['idle'],
   ONHOLD: ['hold'],
   RINGINUSE: ['ringing', 'in use'],
+}
+
+/** Returns the words for an item's state, which a search finds by their beginning like any label. */
+function stateWordsOf({ state, isOnCall }: Searchable): string[] {
+  const words = isOnCall === true ? [...callPhrases] : []
+  if (isDeviceState(state)) words.push(stateLabels[state], ...(stateSynonyms[state] ?? []))
+  return words
 }
 
 const splitTerms = (text: string): string[] => text.split(/[\s,]+/).filter((term) => term !== '')
@@ -75,7 +83,7 @@ function createTermsFilter(text: string): SearchFilter {
     filters.push((item) => filter(item) || item.names.some(matches))
   }
 
-  extractPhrase(callPhrase, ({ isOnCall }) => isOnCall === true)
+  for (const phrase of callPhrases) extractPhrase(phrase, ({ isOnCall }) => isOnCall === true)
   for (const [phrase, selected] of statesByPhrase) {
     extractPhrase(phrase, (item) => selected.some(({ state }) => item.state === state))
   }
@@ -115,11 +123,13 @@ function createWordFilter(word: string): SearchFilter {
   const canMatchDevices = /\P{L}/u.test(word)
   // Many thousands of items share a few servers.
   const resultsByServer = new Map<string, boolean>()
+  const startsWord = (label: string): boolean => ` ${foldText(label)}`.includes(` ${word}`)
 
-  return ({ names, labels, devices, server = '' }) => {
+  return (item) => {
+    const { names, labels = [], devices, server = '' } = item
     if (!resultsByServer.has(server)) resultsByServer.set(server, matches(server))
     if (resultsByServer.get(server) || names.some(matches)) return true
-    if (labels?.some((label) => ` ${foldText(label)}`.includes(` ${word}`)) === true) return true
+    if (labels.some(startsWord) || stateWordsOf(item).some(startsWord)) return true
     return canMatchDevices && devices !== undefined && devices.some(matches)
   }
 }

@@ -24,19 +24,32 @@ export interface KeyState<Value = unknown> {
 
 export type LampStates = ReadonlyMap<string, KeyState>
 
+/** A lamp whose state has been removed. */
+export interface RemovedLamp extends KeyState {
+  /** When the web UI learned of the removal, which is much later if its tab was hidden. */
+  readonly noticedAt: number
+}
+
+export type RemovedLamps = ReadonlyMap<string, RemovedLamp>
+
 export class StateStore {
+  /**
+   * Whether a device matches `latest`. Its state does not depend on any server, so it has no last
+   * known state.
+   */
+  isSharedSwitch: (device: string) => boolean = () => false
   /** Expiry times of shared values by key, in milliseconds since the epoch. */
   expiries: Map<string, number | undefined> = new Map()
   /** Increases whenever the shared values change, so that results derived from them can be cached. */
   valuesRevision = 0
   readonly #statesByChannel = new Map<string, Map<string, KeyState>>()
-  #lastKnownByPeer: ReadonlyMap<string, LampStates> = new Map()
+  #lastKnownByIncarnation: ReadonlyMap<string, LampStates> = new Map()
   /**
    * Devices whose state was just removed. If the cause is a server's death, their lamps should turn
    * grey rather than vanish, but the removals can arrive before the news of the death. These
    * devices therefore stay visible until a later poll shows that their server is running.
    */
-  readonly #recentlyRemovedLamps = new Map<string, KeyState>()
+  readonly #recentlyRemovedLamps = new Map<string, RemovedLamp>()
   /**
    * Cache of the sorted keys of each channel. A channel's list is invalidated when a key is added
    * or removed.
@@ -90,9 +103,9 @@ export class StateStore {
     return this.#getSortedKeys('device_state', [this.devices, ...this.#lastKnownLamps])
   }
 
-  /** For each server that is dead or has left, by peer ID, the device states that it last reported. */
+  /** For each incarnation that is dead or has left, the device states that it last reported. */
   get lastKnown(): ReadonlyMap<string, LampStates> {
-    return this.#lastKnownByPeer
+    return this.#lastKnownByIncarnation
   }
 
   /** The entity IDs of the servers whose last known states are shown. */
@@ -102,7 +115,7 @@ export class StateStore {
     return entities
   }
 
-  get recentlyRemovedLamps(): LampStates {
+  get recentlyRemovedLamps(): RemovedLamps {
     return new Map(this.#recentlyRemovedLamps)
   }
 
@@ -114,13 +127,14 @@ export class StateStore {
    */
   updateLastKnownLamps(
     lastKnown: ReadonlyMap<string, LampStates>,
-    recentlyRemovedLamps: LampStates,
+    recentlyRemovedLamps: RemovedLamps,
   ): void {
-    const hasSameDeadServers =
-      [...lastKnown.keys()].join() === [...this.#lastKnownByPeer.keys()].join()
-    if (hasSameDeadServers && recentlyRemovedLamps.size === 0) return
+    const hasSameOutages =
+      lastKnown.size === this.#lastKnownByIncarnation.size &&
+      [...lastKnown].every(([incarnation, lamps]) => this.lastKnown.get(incarnation) === lamps)
+    if (hasSameOutages && recentlyRemovedLamps.size === 0) return
 
-    this.#lastKnownByPeer = lastKnown
+    this.#lastKnownByIncarnation = lastKnown
     for (const [device, lampState] of recentlyRemovedLamps) {
       if (this.#recentlyRemovedLamps.get(device) === lampState) {
         this.#recentlyRemovedLamps.delete(device)
@@ -129,11 +143,12 @@ export class StateStore {
     this.#sortedKeys.delete('device_state')
   }
 
-  applySnapshot(channel: string, values: SnapshotEvent['values']): void {
+  /** `lastKnownAt` is the time until which the states that the snapshot replaces were current. */
+  applySnapshot(channel: string, values: SnapshotEvent['values'], lastKnownAt = Date.now()): void {
     const state = new Map(values.map(({ key, value, by }) => [key, { value, by }]))
     if (channel === 'device_state') {
       for (const [device, lampState] of this.devices) {
-        if (!state.has(device)) this.#recordRemoval(device, lampState)
+        if (!state.has(device)) this.#recordRemoval(device, lampState, lastKnownAt)
       }
     }
     this.#statesByChannel.set(channel, state)
@@ -141,7 +156,7 @@ export class StateStore {
     if (channel === 'shared_db') this.valuesRevision += 1
   }
 
-  applyChange({ channel, key, after, owner }: ChangeEvent): void {
+  applyChange({ channel, key, after, owner, timestamp }: ChangeEvent): void {
     const state = this.#statesByChannel.get(channel)
     if (state === undefined) return
 
@@ -156,7 +171,7 @@ export class StateStore {
     }
     if (channel !== 'device_state') return
     if (after !== null) this.#recentlyRemovedLamps.delete(key)
-    else if (before !== undefined) this.#recordRemoval(key, before)
+    else if (before !== undefined) this.#recordRemoval(key, before, Date.parse(timestamp))
   }
 
   applyOwner({ channel, key, owner }: OwnerEvent): void {
@@ -165,12 +180,13 @@ export class StateStore {
     if (keyState !== undefined) state!.set(key, { ...keyState, by: owner })
   }
 
-  #recordRemoval(device: string, lampState: KeyState): void {
-    this.#recentlyRemovedLamps.set(device, { ...lampState, lastKnownAt: Date.now() })
+  #recordRemoval(device: string, lampState: KeyState, lastKnownAt: number): void {
+    if (this.isSharedSwitch(device)) return
+    this.#recentlyRemovedLamps.set(device, { ...lampState, lastKnownAt, noticedAt: Date.now() })
   }
 
   get #lastKnownLamps(): readonly LampStates[] {
-    return [...this.#lastKnownByPeer.values(), this.#recentlyRemovedLamps]
+    return [...this.#lastKnownByIncarnation.values(), this.#recentlyRemovedLamps]
   }
 
   #getSortedKeys(channel: string, states: readonly LampStates[]): readonly string[] {

@@ -43,6 +43,8 @@ export async function fetchContent(key: string): Promise<SeenContent> {
 
 export type WriteOutcome =
   | { readonly kind: 'saved' }
+  /** The write got no response, and has not arrived so far. It may still be on its way. */
+  | { readonly kind: 'unconfirmed' }
   | { readonly kind: 'conflict'; readonly current: SeenContent }
 
 /**
@@ -70,9 +72,7 @@ export async function writeContent(
     } else if (error instanceof UnknownOutcomeError) {
       onDoubt()
       current = await fetchContentPatiently(key)
-      if (current.version === seen.version) {
-        throw new Error('the server has not received the change, so try again', { cause: error })
-      }
+      if (current.version === seen.version) return { kind: 'unconfirmed' }
     } else throw error
   }
 

@@ -54,10 +54,11 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
 
     await pbx1.client.putValue('desk/1', 'theirs', hourMs)
     await click(page, 'Delete')
-    await waitForAlert(page, 'Its value is now "theirs", and it expires at')
+    await waitForAlert(page, /Nothing was deleted.*Its value is now "theirs", and it expires at/)
     expect(pbx1.node.get('shared_db', 'desk/1')).toBe('theirs')
+    expect(await textsOf(page, '#value .bar button')).toEqual(['Save instead', 'Delete anyway'])
 
-    await save(page, 'Overwrite')
+    await save(page, 'Save instead')
     expect(await pbx1.client.value('desk/1')).toMatchObject({
       value: 'mine',
       expiresAt: expect.any(Number),
@@ -93,6 +94,44 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
     await click(page, 'Never')
     await save(page)
     expect(await readExpiry()).toBeUndefined()
+  })
+
+  test('saves the expiry that it shows, also after a conflict', async () => {
+    await pbx1.client.putValue('guest/1', 'theirs', hourMs)
+    const page = await openPage(pbx1.loginUrl)
+    const expiryField = page.getByLabel('Expires')
+
+    await page.getByRole('button', { name: 'Add a value' }).click()
+    await page.getByLabel('Family and key').fill('guest/1')
+    await page.getByLabel('Value', { exact: true }).fill('mine')
+    await expiryField.press('Enter')
+    await waitForAlert(page, 'already in use')
+    expect(await expiryField.inputValue()).toBe('')
+    await save(page, 'Overwrite')
+    expect(await pbx1.client.value('guest/1')).not.toHaveProperty('expiresAt')
+
+    await edit(page, 'guest/1', 'mine again')
+    await pbx1.client.putValue('guest/1', 'theirs', hourMs)
+    await expiryField.press('Enter')
+    await waitForAlert(page, 'has changed in the meantime')
+    const shown = new Date(await expiryField.inputValue()).getTime()
+    await save(page, 'Overwrite')
+    const saved = (await pbx1.client.value('guest/1'))!.expiresAt!
+    expect(Math.abs(saved - shown)).toBeLessThan(61_000)
+  })
+
+  test('saves an expiry that is typed digit by digit', async () => {
+    await pbx1.client.putValue('guest/2', 'text')
+    const page = await openPage(pbx1.loginUrl, { locale: 'en-US', timezoneId: 'UTC' })
+    const date = new Date(Date.now() + 48 * hourMs).toISOString().slice(0, 10)
+    const [year, month, day] = date.split('-')
+
+    await edit(page, 'guest/2', 'text')
+    await page.getByLabel('Expires').pressSequentially(`${month}${day}${year}1030A`)
+    await save(page)
+
+    const saved = (await pbx1.client.value('guest/2'))!.expiresAt!
+    expect(Math.abs(saved - Date.parse(`${date}T10:30Z`))).toBeLessThan(1000)
   })
 
   test('reads a phone number as the import does, and does not add it twice', async () => {
@@ -180,12 +219,44 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
     await edit(page, 'desk/8', 'mine')
 
     await click(page, 'Save')
-    await waitForAlert(page, 'the server has not received the change')
+    await waitForAlert(page, 'but may still arrive')
 
     doesArrive = true
     await click(page, 'Save')
     await waitForAlert(page, 'it is not known whether that was saved')
     await page.getByText('desk/8 is saved').waitFor()
+  })
+
+  test('confirms a save that arrives after the browser has given up', async () => {
+    await pbx1.client.putValue('guest/3', 'first')
+    const page = await openPage(pbx1.loginUrl)
+    await page.route('**/db/guest/3', (route) =>
+      route.request().method() === 'PUT' ? route.abort('timedout') : route.continue(),
+    )
+    await edit(page, 'guest/3', 'mine')
+    await click(page, 'Save')
+    await waitForAlert(page, 'but may still arrive')
+
+    await pbx1.client.putValue('guest/3', 'mine')
+
+    await page.getByText('guest/3 is saved').waitFor()
+    expect(await page.getByRole('dialog').count()).toBe(0)
+  })
+
+  test('applies a second click on a switch after the first one', async () => {
+    await pbx1.node.set('device_state', 'Custom:gate', 'NOT_INUSE')
+    const page = await openPage(pbx1.loginUrl)
+    const release = Promise.withResolvers<void>()
+    await page.route('**/deviceStates/*', (route) => release.promise.then(() => route.continue()))
+
+    await page.locator('[data-device="Custom:gate"]').click()
+    await click(page, 'Ringing')
+    await click(page, 'Busy')
+    await page.getByText('Switching…').waitFor()
+    release.resolve()
+
+    await page.getByText('Switching…').waitFor({ state: 'detached' })
+    expect(pbx1.node.get('device_state', 'Custom:gate')).toBe('BUSY')
   })
 
   test('says in plain words what is wrong with a key or a value', async () => {
@@ -194,6 +265,7 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
     for (const [key, value, message] of [
       ['5550105', 'x', 'write a family and a key'],
       ['desk/9', 'x'.repeat(1001), 'a value has at most 1000 characters'],
+      ['desk/9', 'x'.repeat(20_000), 'the text is far too long'],
       ['..', 'x', 'write a family and a key'],
     ] as const) {
       await page.getByLabel('Family and key').fill(key)

@@ -36,6 +36,18 @@ describe.runIf(hasPrerequisites('chromium'))('the keyboard in the web UI', () =>
     await waitForFocus(page, '[aria-label="Edit desk/42"]')
   })
 
+  test('starts a new search with the slash, and goes to its first result', async () => {
+    const page = await openPage(pbx1.loginUrl)
+    await page.locator('#search').fill('200')
+    await page.keyboard.press('Enter')
+
+    await page.keyboard.type('/pjsip')
+    await page.keyboard.press('Enter')
+    await page.keyboard.press('Enter')
+
+    await page.getByRole('dialog').getByText('PJSIP/100').waitFor({ timeout: 10_000 })
+  })
+
   test('stays in place when a filter, "Show more" or a deleted value disappears', async () => {
     const page = await openPage(pbx1.loginUrl)
     await page.getByRole('button', { name: 'Ringing 1' }).focus()

@@ -5,53 +5,37 @@
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import type { DeviceState } from '../../../pbx/states/device-state.ts'
-import { describeFailure, fetchJson, NotFoundError, sendRequest, useQuery } from '../api.ts'
-import { logFailure } from '../browser.ts'
-import { isSharedSwitch, withdrawLabelOf } from '../dialogs/switch.tsx'
+import { describeFailure, sendRequest } from '../api.ts'
+import { withdrawLabelOf, withdrawState } from '../dialogs/switch.tsx'
 import { stateLabelOf, stateLabels } from '../format.ts'
 import type { LiveCluster } from '../live-cluster.ts'
 import { useNotices } from '../notices.tsx'
 
 export function SetStateCard({ live }: { readonly live: LiveCluster }): JSX.Element {
-  const { showNotice } = useNotices()
+  const { showNotice, showSharedChange } = useNotices()
   const [name, setName] = useState('')
   const [state, setState] = useState<DeviceState>('INUSE')
   // The form already shows `Custom:` in front of the input field. Strip that prefix if the user
   // typed or pasted it too.
   const bareName = name.trim().replace(/^custom:\s*/i, '')
   const device = `Custom:${bareName}`
-  const request = { key: device, query: {} }
-  const { data: explanation } = useQuery('explain', request, {
-    resetKey: device,
-    refreshOn: [live.states.devices.get(device), live.node?.startedAt],
-  })
+  const isShared = live.states.isSharedSwitch(device)
 
-  // A device is known to be a shared switch only once it has been set, so ask after the write.
-  const showOutcome = async (ifShared: string, ifLocal: string): Promise<void> => {
-    const response = await fetchJson('explain', request).catch((error: unknown) =>
-      logFailure('the device was not explained', error),
-    )
-    showNotice(isSharedSwitch(response?.data ?? explanation) ? ifShared : ifLocal)
-  }
   const publishState = async (): Promise<void> => {
     await sendRequest('setDeviceState', { key: device, query: { deviceState: state } })
     const label = stateLabelOf(state)
-    await showOutcome(
-      `${device} is set on all servers: ${label}`,
-      `This server reports ${device}: ${label}`,
-    )
+    if (!isShared) return showNotice(`This server reports ${device}: ${label}`)
+    showSharedChange(`${device} is set on all servers: ${label}`, `${device} is set: ${label}`)
   }
   const withdraw = async (): Promise<void> => {
-    try {
-      await sendRequest('unsetDeviceState', { key: device })
-    } catch (error) {
-      if (!(error instanceof NotFoundError)) throw error
-      return showOutcome(`${device} is already cleared`, `This server does not report ${device}`)
+    const hadState = await withdrawState(device)
+    if (!isShared) {
+      return showNotice(
+        `This server ${hadState ? 'no longer reports' : 'does not report'} ${device}`,
+      )
     }
-    await showOutcome(
-      `${device} is cleared on all servers`,
-      `This server no longer reports ${device}`,
-    )
+    if (!hadState) return showSharedChange(`${device} is already cleared`)
+    showSharedChange(`${device} is cleared on all servers`, `${device} is cleared`)
   }
   const submit = (event: SubmitEvent): void => {
     event.preventDefault()
@@ -89,7 +73,7 @@ export function SetStateCard({ live }: { readonly live: LiveCluster }): JSX.Elem
           ))}
         </select>
         <button class="main">Set</button>
-        <button id="unset">{withdrawLabelOf(explanation)}</button>
+        <button id="unset">{withdrawLabelOf(isShared)}</button>
       </form>
     </section>
   )

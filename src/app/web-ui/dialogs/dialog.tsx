@@ -90,7 +90,7 @@ interface Action {
   readonly error: Error | undefined
   readonly isRunning: boolean
   /**
-   * Does nothing while another action is running. If the user closes the dialog before the action
+   * Runs an action after the earlier ones have ended. If the user closes the dialog before the action
    * fails, a banner shows the error after the `description`, such as "You deleted desk/100."
    */
   readonly runAction: (description: string, request: () => Promise<unknown>) => void
@@ -101,20 +101,23 @@ interface Action {
 export function useAction(): Action {
   const { showFailure } = useNotices()
   const [error, setError] = useState<Error>()
-  const [isRunning, setRunning] = useState(false)
+  const [pendingCount, setPendingCount] = useState(0)
+  const queueRef = useRef<Promise<unknown>>(Promise.resolve())
   const isClosedRef = useRef(false)
   useLayoutEffect(() => () => void (isClosedRef.current = true), [])
 
   const runAction: Action['runAction'] = (description, request) => {
-    if (isRunning) return
-    setError(undefined)
-    setRunning(true)
-    void request()
+    setPendingCount((count) => count + 1)
+    queueRef.current = queueRef.current
+      .then(() => {
+        setError(undefined)
+        return request()
+      })
       .catch((failure: Error) => {
         if (isClosedRef.current) showFailure(`${description} ${describeFailure(failure)}`)
         else setError(failure)
       })
-      .finally(() => setRunning(false))
+      .finally(() => setPendingCount((count) => count - 1))
   }
-  return { error, isRunning, runAction, isClosed: () => isClosedRef.current }
+  return { error, isRunning: pendingCount > 0, runAction, isClosed: () => isClosedRef.current }
 }

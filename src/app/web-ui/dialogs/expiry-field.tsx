@@ -2,6 +2,9 @@
 import type { JSX } from 'preact'
 import { useLayoutEffect, useRef } from 'preact/hooks'
 
+/** Without a maximum, the field takes six digits for the year, and swallows the typed hour. */
+const latestTime = '9999-12-31T23:59'
+
 interface ExpiryFieldProps {
   readonly expiresAt: number | undefined
   readonly onChange: (expiresAt: number | undefined) => void
@@ -9,10 +12,10 @@ interface ExpiryFieldProps {
 
 export function ExpiryField({ expiresAt, onChange }: ExpiryFieldProps): JSX.Element {
   const inputRef = useRef<HTMLInputElement>(null)
-  // A half-typed time has no value, so writing to the focused field would erase it.
+  // A half-typed time has no value. Writing what the field has itself reported would erase it.
   useLayoutEffect(() => {
     const input = inputRef.current!
-    if (input !== document.activeElement) input.value = toLocalTime(expiresAt)
+    if (parseLocalTime(input.value) !== expiresAt) input.value = toLocalTime(expiresAt)
   }, [expiresAt])
 
   const removeExpiry = (): void => {
@@ -26,9 +29,8 @@ export function ExpiryField({ expiresAt, onChange }: ExpiryFieldProps): JSX.Elem
         <input
           ref={inputRef}
           type="datetime-local"
-          onInput={({ currentTarget: { value } }) =>
-            onChange(value === '' ? undefined : new Date(value).getTime())
-          }
+          max={latestTime}
+          onInput={({ currentTarget }) => onChange(parseLocalTime(currentTarget.value))}
         />
       </label>
       <button type="button" onClick={removeExpiry}>
@@ -37,6 +39,9 @@ export function ExpiryField({ expiresAt, onChange }: ExpiryFieldProps): JSX.Elem
     </div>
   )
 }
+
+const parseLocalTime = (text: string): number | undefined =>
+  text === '' ? undefined : new Date(text).getTime()
 
 /** Formats a time for the field, in the browser's time zone and without seconds. */
 function toLocalTime(time: number | undefined): string {

@@ -24,7 +24,7 @@ interface ForgetDialogProps {
 
 export function ForgetDialog({ server, live, onClose }: ForgetDialogProps): JSX.Element {
   const { entity, name } = server
-  const { showNotice } = useNotices()
+  const { showSharedChange } = useNotices()
   const { error, isRunning, runAction, isClosed } = useAction()
   const entries = useQuery('listEntries', { query: { channel: 'mwi' } }, { refreshOn: [] })
   const forget = async (): Promise<void> => {
@@ -32,11 +32,11 @@ export function ForgetDialog({ server, live, onClose }: ForgetDialogProps): JSX.
       // Another administrator may have forgotten the server in the meantime.
       if (!(failure instanceof NotFoundError)) throw failure
     })
-    showNotice(`${name} is forgotten`)
     if (!isClosed()) onClose()
     await live
       .refresh()
       .catch((failure: unknown) => logFailure('the members were not loaded', failure))
+    showSharedChange(`${name} is forgotten`)
   }
 
   return (
@@ -52,7 +52,8 @@ export function ForgetDialog({ server, live, onClose }: ForgetDialogProps): JSX.
       <button
         type="button"
         class="main"
-        onClick={() => runAction(`You asked to forget ${name}.`, forget)}
+        aria-disabled={isRunning}
+        onClick={() => isRunning || runAction(`You asked to forget ${name}.`, forget)}
       >
         {isRunning ? 'Forgetting…' : `Forget ${name}`}
       </button>

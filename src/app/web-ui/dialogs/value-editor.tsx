@@ -1,12 +1,14 @@
 /** The web UI's dialog that adds, changes or deletes a shared value. */
 import type { JSX } from 'preact'
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
-import { describeContent } from '../format.ts'
+import { logFailure } from '../browser.ts'
+import { describeContent, formatTime } from '../format.ts'
 import type { LiveCluster } from '../live-cluster.ts'
 import { IsolatedText } from '../marks.tsx'
 import { useNotices } from '../notices.tsx'
 import {
   fetchContent,
+  isSameContent,
   newKeyErrorMessage,
   parseKey,
   writeContent,
@@ -16,7 +18,18 @@ import {
 import { ErrorMessage, Dialog, useAction } from './dialog.tsx'
 import { ExpiryField } from './expiry-field.tsx'
 
-const doubtMessage = 'No response has arrived, so it is not known whether that was saved. Checking…'
+const verbOf = ({ value }: KeyContent): string => (value === undefined ? 'deleted' : 'saved')
+
+const describeDoubt = (content: KeyContent): string =>
+  `No response has arrived, so it is not known whether that was ${verbOf(content)}. Checking…`
+
+/** The user's last write, and what is uncertain about its outcome. */
+interface Attempt {
+  readonly content: KeyContent
+  readonly doubt?: string
+  /** Whether the write may still arrive, although the editor has stopped waiting for it. */
+  readonly isUnconfirmed?: boolean
+}
 
 interface ValueEditorProps {
   /** The key to edit. It is empty when the user is adding a new value. */
@@ -28,12 +41,12 @@ interface ValueEditorProps {
 
 export function ValueEditor({ editedKey, live, onSaved, onClose }: ValueEditorProps): JSX.Element {
   const isNew = editedKey === ''
-  const { showNotice, showFailure } = useNotices()
-  // Only the fields that the user has changed. The others follow the content that she has seen.
+  const { showNotice, showSharedChange, showFailure } = useNotices()
+  // Only the fields that the user has changed. The others follow the value that she edits.
   const [input, setInput] = useState<Partial<KeyContent>>({})
   const [fetched, setFetched] = useState<SeenContent & { readonly conflict?: string }>()
   const [loadError, setLoadError] = useState<Error>()
-  const [isInDoubt, setInDoubt] = useState(false)
+  const [attempt, setAttempt] = useState<Attempt>()
   const { error, isRunning, runAction, isClosed } = useAction()
   const valueRef = useRef<HTMLInputElement>(null)
   const conflictRef = useRef<HTMLParagraphElement>(null)
@@ -41,18 +54,19 @@ export function ValueEditor({ editedKey, live, onSaved, onClose }: ValueEditorPr
   const values = live.states.stateOf('shared_db')
   const key = isNew ? parseKey(input.key ?? '') : editedKey
   const seen: typeof fetched = fetched?.key === key ? fetched : { key }
-  const { value = '', expiresAt }: KeyContent = { ...seen, ...input }
+  const { value = '', expiresAt }: KeyContent = { key, ...(!isNew && seen), ...input }
   const existing = isNew ? values.get(key) : undefined
   const isLoaded = isNew || fetched !== undefined
   const hasConflict = seen.conflict !== undefined
+  const isDeletion = attempt !== undefined && attempt.content.value === undefined
 
-  const showConflict = (current: SeenContent, previous: KeyContent): void => {
+  const showConflict = (current: SeenContent, previous: KeyContent, verb = 'saved'): void => {
     // The form keeps what a vanished key held. Without its expiry time, it would become permanent.
-    if (current.value === undefined) {
+    if (current.value === undefined && !isNew) {
       const expiry = previous.expiresAt !== undefined && { expiresAt: previous.expiresAt }
       setInput((typed) => ({ value: previous.value, ...expiry, ...typed }))
     }
-    setFetched({ ...current, conflict: describeConflict(current, previous) })
+    setFetched({ ...current, conflict: describeConflict(current, previous, verb) })
   }
 
   // Each poll replaces `live.node`, so a failed request is repeated.
@@ -79,30 +93,67 @@ export function ValueEditor({ editedKey, live, onSaved, onClose }: ValueEditorPr
     if (fetched !== undefined) (conflictRef.current ?? valueRef.current)?.focus()
   }, [fetched])
 
+  const confirm = (content: KeyContent): void => {
+    showSharedChange(
+      content.value === undefined
+        ? `${content.key} is deleted. Its value was "${seen.value}"`
+        : `${content.key} is saved`,
+    )
+    onSaved(content)
+  }
+  // Each poll looks for an unconfirmed write. The editor stays open if the user has typed on.
+  useEffect(() => {
+    if (attempt?.isUnconfirmed !== true) return undefined
+
+    let isStale = false
+    const { content } = attempt
+    const confirmIfArrived = (current: SeenContent): void => {
+      if (isStale || !isSameContent(current, content)) return
+      confirm(content)
+      setAttempt(undefined)
+      const isFinished =
+        isDeletion || (key === content.key && isSameContent({ key, value, expiresAt }, content))
+      if (isFinished) onClose()
+      else setFetched(current)
+    }
+    fetchContent(content.key).then(confirmIfArrived, (failure: unknown) =>
+      logFailure('the value was not loaded', failure),
+    )
+    return () => void (isStale = true)
+  }, [live.node, attempt, input])
+
   const write = (content: KeyContent): void => {
-    const isDeletion = content.value === undefined
-    const description = isDeletion
-      ? `You deleted ${key}.`
-      : `You saved "${content.value}" as ${key}.`
+    if (isRunning) return
+
+    const verb = verbOf(content)
+    const description =
+      content.value === undefined
+        ? `You deleted ${key}.`
+        : `You saved "${content.value}" as ${key}.`
     const onDoubt = (): void => {
-      setInDoubt(true)
-      if (isClosed()) showNotice(`${key}: ${doubtMessage}`)
+      setAttempt({ content, doubt: describeDoubt(content) })
+      if (isClosed()) showNotice(`${key}: ${describeDoubt(content)}`)
     }
 
+    setAttempt({ content })
     runAction(description, async () => {
       const keyError = isNew ? newKeyErrorMessage(key) : undefined
       if (keyError !== undefined) throw new Error(keyError)
 
-      const outcome = await writeContent(content, seen, onDoubt).finally(() => setInDoubt(false))
+      const outcome = await writeContent(content, seen, onDoubt).finally(() =>
+        setAttempt({ content }),
+      )
+      if (outcome.kind === 'unconfirmed') {
+        const doubt = `The change had not reached the server by ${formatTime(Date.now())}, but may still arrive. It is safe to try again.`
+        if (!isClosed()) return setAttempt({ content, doubt, isUnconfirmed: true })
+        return showFailure(`${description} ${doubt}`)
+      }
       if (outcome.kind === 'conflict') {
-        if (!isClosed()) return showConflict(outcome.current, seen)
-        return showFailure(`${description} ${describeConflict(outcome.current, seen)}`)
+        if (!isClosed()) return showConflict(outcome.current, seen, verb)
+        return showFailure(`${description} ${describeConflict(outcome.current, seen, verb)}`)
       }
 
-      showNotice(
-        isDeletion ? `${key} is deleted. Its value was "${seen.value}".` : `${key} is saved`,
-      )
-      onSaved(content)
+      confirm(content)
       if (!isClosed()) onClose()
     })
   }
@@ -113,7 +164,10 @@ export function ValueEditor({ editedKey, live, onSaved, onClose }: ValueEditorPr
   const overwrite = (): void => {
     if (valueRef.current!.form!.reportValidity()) write({ key, value, expiresAt })
   }
-  const overwriteLabel = seen.value === undefined ? 'Add it again' : 'Overwrite'
+  const replaceLabel = isDeletion ? 'Save instead' : 'Overwrite'
+  const conflictLabel = seen.value === undefined ? 'Add it again' : replaceLabel
+  const saveLabel = hasConflict ? conflictLabel : 'Save'
+  const deleteLabel = hasConflict && isDeletion ? 'Delete anyway' : 'Delete'
 
   return (
     <Dialog
@@ -164,9 +218,9 @@ export function ValueEditor({ editedKey, live, onSaved, onClose }: ValueEditorPr
               <IsolatedText>{seen.conflict}</IsolatedText>
             </p>
           )}
-          {isInDoubt && (
+          {attempt?.doubt !== undefined && (
             <p class="rule" role="alert" data-tone="warn">
-              {doubtMessage}
+              {attempt.doubt}
             </p>
           )}
           <ErrorMessage error={error} />
@@ -177,11 +231,16 @@ export function ValueEditor({ editedKey, live, onSaved, onClose }: ValueEditorPr
               aria-disabled={isRunning}
               onClick={hasConflict ? overwrite : undefined}
             >
-              {isRunning ? 'Saving…' : hasConflict ? overwriteLabel : 'Save'}
+              {isRunning && !isDeletion ? 'Saving…' : saveLabel}
             </button>
             {!isNew && seen.value !== undefined && (
-              <button type="button" data-tone="bad" onClick={() => write({ key })}>
-                Delete
+              <button
+                type="button"
+                data-tone="bad"
+                aria-disabled={isRunning}
+                onClick={() => write({ key })}
+              >
+                {isRunning && isDeletion ? 'Deleting…' : deleteLabel}
               </button>
             )}
           </div>
@@ -191,11 +250,11 @@ export function ValueEditor({ editedKey, live, onSaved, onClose }: ValueEditorPr
   )
 }
 
-function describeConflict(current: KeyContent, previous: KeyContent): string {
+function describeConflict(current: KeyContent, previous: KeyContent, verb: string): string {
   const { expiresAt = Infinity } = previous
   if (current.value === undefined && expiresAt <= Date.now()) {
     return 'Nothing was saved, because this key has expired.'
   }
   const reason = previous.value === undefined ? 'is already in use' : 'has changed in the meantime'
-  return `Nothing was saved, because this key ${reason}. ${describeContent(current)}`
+  return `Nothing was ${verb}, because this key ${reason}. ${describeContent(current)}`
 }
