@@ -75,10 +75,14 @@ export function writeClusterConf(
   }
 }
 
-/** Replaces the default key of the current user. Returns messages that say what was changed. */
-export function writeDefaultKeys(keyFile: string, keys: readonly Uint8Array[]): string[] {
+/** Replaces a default key, for the current user or `owner`. Returns what was changed, as messages. */
+export function writeDefaultKeys(
+  keyFile: string,
+  keys: readonly Uint8Array[],
+  owner = { uid: -1, gid: -1 },
+): string[] {
   const draft = new Draft()
-  const backupMessages = draftKeyFile(draft, keyFile, keys, { uid: -1, gid: -1 })
+  const backupMessages = draftKeyFile(draft, keyFile, keys, owner)
   if (draft.blockers.length > 0) {
     throw new CommandError([...draft.blockers, 'Nothing was changed.'].join('\n'))
   }
