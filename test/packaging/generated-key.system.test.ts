@@ -85,8 +85,11 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
         .toContain('has a different cluster key')
       expect(await baker.run('lampfield db get desk 104')).toBe('Baker')
 
-      // The new key of a reboot must not make the later write yield.
+      // The new key of a reboot must not make the later write yield, not even in a restored store.
+      await lawyer.run('lampfield backup /var/backups/copy')
       await lawyer.reboot()
+      await lawyer.run(`systemctl stop lampfield && rm -r /var/lib/lampfield &&
+        mv /var/backups/copy /var/lib/lampfield && systemctl start lampfield`)
       const invitation = await baker.run('lampfield invite')
       await lawyer.run(`echo ${invitation} | lampfield join --merge`)
       await expectAgreement(baker, lawyer)
