@@ -37,6 +37,11 @@ class Machine {
     return this.#system.run(command)
   }
 
+  async readToken(): Promise<string> {
+    await this.run('systemctl start lampfield')
+    return this.run('cat /var/lib/lampfield/http.token')
+  }
+
   async install(file: string): Promise<void> {
     await copyFile(file, join(this.disk, 'srv/lampfield.deb'))
     await this.run('dpkg --install /srv/lampfield.deb')
@@ -71,13 +76,24 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
   { timeout: 900_000 },
   () => {
     test('keeps the clones of a template apart, until one joins the other', async (t) => {
-      const [firstHost, secondHost] = createHosts(t, 2)
-      const template = await Machine.clone(t, firstHost, await debianRoot('bookworm'), 'template')
+      const [templateHost, firstHost, secondHost] = createHosts(t, 3)
+      const template = await Machine.clone(
+        t,
+        templateHost,
+        await debianRoot('bookworm'),
+        'template',
+      )
       await template.install(await currentPackage())
+      await template.run(`sed -i 's/^;http =/http =/' /etc/lampfield/lampfield.conf &&
+        systemctl restart lampfield`)
+      const templateToken = await template.readToken()
       await template.shutDown()
 
       const baker = await Machine.clone(t, firstHost, template.disk, 'baker')
       const lawyer = await Machine.clone(t, secondHost, template.disk, 'lawyer')
+      const [bakerToken, lawyerToken] = [await baker.readToken(), await lawyer.readToken()]
+      expect(new Set([templateToken, bakerToken, lawyerToken]).size).toBe(3)
+
       await baker.run('lampfield db put desk 104 Baker')
       await lawyer.run('lampfield db put desk 104 Lawyer')
       await expect
@@ -98,6 +114,12 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       await lawyer.reboot()
       await expectAgreement(baker, lawyer)
       expect(await baker.run('lampfield db get desk 104')).toBe('Lawyer')
+      expect(await lawyer.readToken()).toBe(lawyerToken)
+
+      // A member of a cluster takes its token along to new hardware.
+      await baker.shutDown()
+      const successor = await Machine.clone(t, templateHost, baker.disk, 'successor')
+      expect(await successor.readToken()).toBe(bakerToken)
     })
 
     test('stays in use if release 2.0 has generated it', async (t) => {
