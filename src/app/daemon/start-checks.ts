@@ -9,6 +9,13 @@ import { statSync } from 'node:fs'
 import { createServer, isIP } from 'node:net'
 import { hostOf } from '../../engine/network/address.ts'
 import { isBug } from '../../engine/basics/telemetry.ts'
+import {
+  describeRefusedMove,
+  findRefusedMove,
+  previousKeyFileOf,
+} from '../../engine/storage/move.ts'
+import { readStoredRecords } from '../../engine/storage/offline.ts'
+import { daemonWording } from '../user-io/wording.ts'
 import { controlSocketPath } from '../api/client/control-socket.ts'
 import { readTokenFile, readTokens } from '../api/token.ts'
 import { invalidArgument, messageOf } from '../../engine/model/error.ts'
@@ -16,6 +23,7 @@ import type { ConfigProblem } from './configuration/conf-file.ts'
 import type { Configuration } from './configuration/configuration.ts'
 import { bridgeSettingsOf, httpOptionsOf } from './configuration/settings.ts'
 import { hookErrorMessage } from './hook-file.ts'
+import { isSetAsideRequested } from './set-aside.ts'
 
 export async function findStartErrors({
   settings,
@@ -64,6 +72,36 @@ export async function findStartErrors({
     }
   })
   return startErrors
+}
+
+/**
+ * Predicts that the node will refuse to bring its store to another cluster. That is certain only if
+ * the configuration has the setting in question, because a flag of the node could otherwise give it.
+ */
+export async function findMoveProblems({
+  settings: { general },
+  settingViews,
+  errors,
+}: Configuration): Promise<Partial<Pick<Configuration, 'errors' | 'warnings'>>> {
+  const { cluster, keyFile, movedFrom, dataDir } = general
+  if (errors.length > 0 || isSetAsideRequested(dataDir)) return {}
+
+  const records = await readStoredRecords(dataDir)
+  if (records === undefined) {
+    const sentence = 'the store cannot be read now, so its cluster name and key were not checked'
+    return { warnings: [{ source: dataDir, sentence }] }
+  }
+
+  const file = keyFile === undefined ? previousKeyFileOf(records) : undefined
+  const destination = { cluster, keys: keyFile ?? [], file, movedFrom, dataDirectory: dataDir }
+  const move = findRefusedMove(records, destination)
+  if (move === undefined) return {}
+
+  const setting = move.setting === 'name' ? 'cluster' : 'key_file'
+  const { source } = settingViews.find(({ name }) => name === setting)!
+  const sentence = describeRefusedMove(move, daemonWording)
+  if (source !== 'default') return { errors: [{ source, sentence }] }
+  return { warnings: [{ source: setting, sentence: `without this setting, ${sentence}` }] }
 }
 
 function assertRunnable(program: string): void {

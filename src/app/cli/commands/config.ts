@@ -30,10 +30,14 @@ export const configCommands: readonly Command[] = [
     options: { '--json': 'print JSON' },
     examples: ['config check', 'config check /etc/asterisk/res_corosync.conf'],
     async run({ args: [file], options: { json }, terminal: { env, stdout } }) {
-      const { findStartErrors } = await import('./on-demand.ts')
+      const { findMoveProblems, findStartErrors } = await import('./on-demand.ts')
       const configuration = readConfiguration({ config: file }, env)
-      const { warnings } = configuration
-      const errors = [...configuration.errors, ...(await findStartErrors(configuration))]
+      const move = await findMoveProblems(configuration)
+      const warnings = configuration.warnings.concat(move.warnings ?? [])
+      const errors = configuration.errors.concat(
+        await findStartErrors(configuration),
+        move.errors ?? [],
+      )
       const checkedFile = findConfigFile({ config: file }, env)
       const defaultFile = isWindows() ? 'default configuration file on Windows' : systemConfFile
       const successMessage =

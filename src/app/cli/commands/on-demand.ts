@@ -8,7 +8,7 @@
  */
 export { findUnwritableSettings, formatPjsipConf } from '../../../pbx/bridge/link/pjsip-conf.ts'
 export { copyDataDirectory } from '../../../engine/storage/live-copy.ts'
-export { findStartErrors } from '../../daemon/start-checks.ts'
+export { findMoveProblems, findStartErrors } from '../../daemon/start-checks.ts'
 export { formatCsv } from '../import/csv.ts'
 export { formatFamilyCaseHint, readImportFile } from '../import/import-file.ts'
 export { invite, join } from '../../setup/join/join.ts'

@@ -4,8 +4,9 @@
  * on every server. Only the administrator knows whether that is wanted.
  */
 import { rmSync, writeFileSync } from 'node:fs'
-import { mergeRequestFileOf } from '../../../engine/storage/move.ts'
+import { findRefusedMove, mergeRequestFileOf } from '../../../engine/storage/move.ts'
 import {
+  readStoredRecords,
   readStoredWrites,
   storeDirectoriesIn,
   type StoredWrite,
@@ -44,6 +45,18 @@ export async function describeLastingData(
   return `its own values or deletions for ${formatCount(keys.length, 'key')} (${examples.join(', ')})`
 }
 
+/** Whether the node would refuse to start with the invitation's key and name. */
+export async function wouldRefuseMove(
+  dataDirectory: string,
+  { cluster, keys }: Invitation,
+): Promise<boolean> {
+  const records = await readStoredRecords(dataDirectory)
+  return (
+    records !== undefined &&
+    findRefusedMove(records, { cluster, keys, dataDirectory }) !== undefined
+  )
+}
+
 /** Asks whether to set the data aside or to merge it. Throws if there is no answer. */
 export async function askAboutData(
   { stdin, stderr }: Terminal,
@@ -66,7 +79,8 @@ export async function askAboutData(
 
 /**
  * Lets the node's values keep their timestamps when it starts with the invitation's key and name.
- * Without this request, the values of a lone server would yield to those of the cluster.
+ * Without this request, the values of a lone server would yield to those of the cluster, and any
+ * other server would refuse to start.
  */
 export function requestMerge(dataDirectory: string, { cluster, keys }: Invitation): void {
   if (storeDirectoriesIn(dataDirectory).length === 0) return
