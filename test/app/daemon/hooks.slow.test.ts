@@ -1,7 +1,15 @@
 /** Tests when the daemon runs its hooks, and how it manages their processes. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import {
+  existsSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
 import { createServer, type AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
@@ -141,6 +149,28 @@ describe('on_change', () => {
         ])
     },
   )
+
+  test('does not repeat the changes since a backup after its restore', async (t) => {
+    await using other = createNode({ mdns: false, listen: ['127.0.0.1:0'] })
+    await other.start()
+    await other.set('device_state', 'Custom:door', 'NOT_INUSE')
+    const server = createServerWithHook(t, 'on_change', recordRunScript)
+    const peer = ['--peer', other.addresses()[0]!]
+    const first = await server.start(...peer)
+    await expect.poll(() => server.readLines()).toHaveLength(1)
+    await server.runCli('check')
+    const backup = `${server.data}-backup`
+    expect(await server.runCli(`backup ${backup}`)).toMatchObject({ code: 0 })
+
+    await other.set('device_state', 'Custom:door', 'INUSE')
+    await expect.poll(() => server.readLines()).toContain('Custom:door NOT_INUSE>INUSE')
+    await first.stop()
+    rmSync(server.data, { recursive: true })
+    renameSync(backup, server.data)
+
+    await server.start(...peer)
+    await expect.poll(() => server.readLines().slice(1)).toEqual(['Custom:door >INUSE initial'])
+  })
 
   test('takes a state for unchanged if Asterisk starts later than the node', async (t) => {
     const port = await freePort()
