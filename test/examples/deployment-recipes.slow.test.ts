@@ -29,10 +29,17 @@ describe('a step that runs once in a deployment', () => {
     const { cluster, old } = await startOldRelease()
     const events: string[] = []
 
+    const deployed: VirtualServer[] = []
     for (const server of old) {
-      const { name } = await deploy(cluster, events)
-      await cluster.waitFor(() => events.includes(`${name} serves`))
+      const added = await deploy(cluster, events)
+      deployed.push(added)
+      await cluster.waitFor(() => events.includes(`${added.name} serves`))
       await server.stop({ handOverMs: 3000 })
+    }
+    // Each process gets its turn to lead, at the latest when those before it have stopped.
+    for (const server of deployed.slice(0, -1)) {
+      await server.stop({ handOverMs: 3000 })
+      await cluster.pass(10_000)
     }
 
     expect(events).toEqual([
