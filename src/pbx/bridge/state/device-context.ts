@@ -58,9 +58,10 @@ export function sendDeviceState(
   { link, identity }: DeviceContext,
   slot: DeviceSlot,
   state: DeviceState,
-  onDelivered?: () => void,
+  { isCached = true, onDelivered }: { isCached?: boolean; onDelivered?: () => void } = {},
 ): void {
   const eid = identity.translateForAsterisk(slot.entity)
-  const message = { type: 'devicestate', device: slot.device, state, cachable: 1, eid } as const
+  const cachable = isCached ? 1 : 0
+  const message = { type: 'devicestate', device: slot.device, state, cachable, eid } as const
   link.publisher.send(slotKey(slot), message, { onDelivered })
 }

@@ -309,7 +309,9 @@ export class LocalDevices {
       this.reconcile(device)
     }
     const slot = { entity: node.entity, device }
-    sendDeviceState(this.options, slot, state, () => link.afterQueuedReports(onMarker))
+    sendDeviceState(this.options, slot, state, {
+      onDelivered: () => link.afterQueuedReports(onMarker),
+    })
   }
 
   #knownSharedSwitches(): string[] {
