@@ -35,6 +35,8 @@ export interface AsteriskSettings {
   readonly devicesLocal?: RegExp
   /** The devices of this server's trunks. Asterisk gets no states of other servers for them. */
   readonly trunk?: readonly string[]
+  /** The slots of this server's parking lots, as ranges. They are treated like its trunks. */
+  readonly parkingSlots?: readonly string[]
   /** The device prefixes that hints spell differently from Asterisk, such as `custom:`. */
   readonly hintPrefix?: readonly string[]
   /** User features, such as do not disturb, to replicate across all servers. Default: none. */

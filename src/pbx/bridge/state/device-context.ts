@@ -4,6 +4,7 @@
  */
 import type { Node } from '../../../engine/node/node.ts'
 import type { DeviceState } from '../../states/device-state.ts'
+import { isSlotInRange } from '../../states/parking.ts'
 import type { EntityIdentity } from '../link/entity-identity.ts'
 import type { Link } from '../link/link.ts'
 import type { ClusterChannel } from '../reconciler/cluster-channel.ts'
@@ -43,6 +44,10 @@ export class DeviceFilter {
   allowsOutbound(device: string): boolean {
     const { mode, devicesOut } = this.settings
     return mode === 'bridge' && !this.#isLocal(device) && devicesOut?.test(device) !== false
+  }
+
+  isOwnParkingSlot(device: string): boolean {
+    return this.settings.parkingSlots?.some((range) => isSlotInRange(device, range)) === true
   }
 
   #isLocal(device: string): boolean {
