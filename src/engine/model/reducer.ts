@@ -88,8 +88,11 @@ export const newestOf = <TEntry extends Entry<any>>(
 export function latestReducer(): LatestReducer
 export function latestReducer<Value>(): Reducer<Value>
 export function latestReducer(): LatestReducer {
-  return createLatestReducer(() => 0) as LatestReducer
+  return sharedLatestReducer
 }
+
+/** All channels get the same object, so that a node can tell this reducer from a namesake. */
+const sharedLatestReducer = createLatestReducer(() => 0) as LatestReducer
 
 /** A last-writer-wins reducer that accepts values of any type, as returned by `latestReducer()`. */
 export interface LatestReducer {

@@ -5,10 +5,12 @@
 import { Telemetry } from '../basics/telemetry.ts'
 import { lastWriteOf, ownerOf, serverNameOf, type LastWrite } from '../inspection/entries.ts'
 import { isCaughtUpWithAll } from '../inspection/members.ts'
+import { adoptedRuleOf } from '../model/adopted-rule.ts'
 import type { ChannelReference } from '../model/channel.ts'
 import type { ClusterState } from '../model/cluster-state.ts'
 import { forgettingWriterOf } from '../model/crdt/version.ts'
 import type { EntityId } from '../model/entity-id.ts'
+import { isUncombined } from '../model/reader-channel.ts'
 import type { Settings } from '../options.ts'
 import type { Engine } from '../runtime/engine.ts'
 import type { Lifecycle } from '../runtime/lifecycle.ts'
@@ -97,7 +99,14 @@ export class NodeInternals {
 
   /** Returns the description of a channel's rule, or undefined if the node lacks the channel. */
   ruleOf(channel: string): string | undefined {
-    return this.#deps.settings.channels.get(channel)?.rule
+    const configured = this.#deps.settings.channels.get(channel)
+    return configured && (adoptedRuleOf(configured.channel)?.current ?? configured).rule
+  }
+
+  /** Whether a key has only entries here, because only the application has its reducer. */
+  isUncombined(channel: string, key: string): boolean {
+    const configured = this.#deps.settings.channels.get(channel)
+    return configured !== undefined && isUncombined(configured.channel, key)
   }
 
   /** Returns the server whose entry decides that a key has this value, if there is one. */

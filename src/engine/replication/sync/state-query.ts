@@ -4,6 +4,7 @@
  * has a checksum for each slot, and the values in any slots that the query names.
  */
 import type { ClusterState } from '../../model/cluster-state.ts'
+import { isReaderChannel } from '../../model/reader-channel.ts'
 import { toComparableString, digestSlotOf } from '../../model/state-digest.ts'
 import type { SyncRequest, SyncResponse } from '../../feed/messages.ts'
 
@@ -19,14 +20,17 @@ export const maxQuerySlots = 3
  */
 export const maxQueryValueLength = 200
 
-/** Answers a state query, skipping the channels that this node has not opened. */
+/**
+ * Answers a state query, skipping the channels that this node has not opened. A reader's channel is
+ * skipped too, because it lacks the application's validator, and perhaps its reducer.
+ */
 export function runStateQuery(
   states: ReadonlyMap<string, ClusterState>,
   query: StateQuery,
 ): StateQueryResult {
   return query.flatMap(({ channel, slots }) => {
     const state = states.get(channel)
-    if (state === undefined) return []
+    if (state === undefined || isReaderChannel(state.channel)) return []
 
     const requestedSlots = slots.slice(0, maxQuerySlots)
     const keys =
