@@ -52,16 +52,16 @@ describe.concurrent('/readyz', () => {
   })
 
   test.for([
-    ['key', { clusterKey: newKey }],
-    ['name', { clusterKey: oldKey, cluster: 'shop' }],
+    ['key', { clusterKey: newKey }, ', or is a proxy or another program with no node behind it'],
+    ['name', { clusterKey: oldKey, cluster: 'shop' }, ''],
   ] as const)(
     'fails like a backup and the status with another cluster %s, until the peer is removed',
-    async ([setting, options]) => {
+    async ([setting, options, alternative]) => {
       await using old = await start('old', { clusterKey: oldKey })
       await using added = await start('new', { ...options, peers: addressesOf(old) })
       const run = (...args: string[]) => cli([...args, '--data-dir', added.directory])
       const port = old.node.addresses()[0]!.split('/')[4]
-      const reason = `its peer 127.0.0.1:${port} refuses its cluster ${setting}. Give both the same ${setting}`
+      const reason = `its peer 127.0.0.1:${port} refuses its cluster ${setting}${alternative}. Give both the same ${setting}`
 
       const backup = await run('db', 'export')
       expect(backup.code).toBeGreaterThan(0)

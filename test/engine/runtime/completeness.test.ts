@@ -33,6 +33,7 @@ describe('the completeness of a node', () => {
     ['row 3: is lacking after a refusal', unknown, { refusal, silentServer }, refused],
     ['row 4: is lacking with a silent server', unknown, { silentServer }, unanswered],
     ['row 5: is lacking until the values arrive', refused, { isFetching: true }, refused],
+    ['row 5: is unknown until the values arrive', unknown, { isFetching: true }, unknown],
     ['row 6: stays unknown during a diagnosis', unknown, { isDiagnosing: true }, unknown],
     ['row 6: stays lacking during a diagnosis', refused, { isDiagnosing: true }, refused],
     ['row 7: is complete on a first node', unknown, {}, complete],

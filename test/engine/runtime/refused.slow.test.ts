@@ -1,7 +1,10 @@
 /** Tests a node whose configured peer refuses its cluster key or name, on loopback. */
 import { createNode, defineChannel, type Node, type NodeOptions } from 'lampfield'
 import { describe, test, type TestContext } from 'vitest'
+import { once } from 'node:events'
+import { connect, createServer, type AddressInfo } from 'node:net'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { silentLog } from '../../../src/engine/basics/log.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 import { until } from '../../support/wait.ts'
@@ -30,6 +33,57 @@ async function startServer(t: TestContext): Promise<Node> {
   await node.set(flags, 'sale', 'on')
   return node
 }
+
+/** Forwards connections to a node across a slow link, but resets the first `resetCount` handshakes. */
+async function startProxy(t: TestContext, node: Node, resetCount: number): Promise<string> {
+  const nodePort = Number(node.addresses()[0]!.split('/')[4])
+  const proxy = createServer((inbound) => {
+    const outbound = connect(nodePort, '127.0.0.1')
+    for (const [from, to] of [
+      [inbound, outbound],
+      [outbound, inbound],
+    ] as const) {
+      from.on('data', (data) => setTimeout(() => to.write(data), 100))
+      from.on('error', () => {}).on('close', () => to.destroy())
+    }
+    inbound.once('data', () => {
+      resetCount -= 1
+      if (resetCount >= 0) inbound.resetAndDestroy()
+    })
+  })
+  await once(proxy.listen(0, '127.0.0.1'), 'listening')
+  t.onTestFinished(() => void proxy.close())
+  return `127.0.0.1:${(proxy.address() as AddressInfo).port}`
+}
+
+describe.concurrent('a handshake that a proxy resets', () => {
+  test('is no refusal if it happens once, even to nodes that have found each other', async (t) => {
+    const server = await startServer(t)
+    await until(() => server.isReady())
+    const warnings: string[] = []
+    const log = { ...silentLog, warn: (message: string) => void warnings.push(message) }
+    const first = createLocalNode(t, { log, peers: [await startProxy(t, server, 1)] })
+    const secondProxy = await startProxy(t, server, 1)
+
+    const started = first.start()
+    await until(() => first.status === 'running')
+    const second = createLocalNode(t, { log, peers: [secondProxy, ...first.addresses()] })
+    const values = await Promise.all([
+      started.then(() => first.get(flags, 'sale')),
+      second.start().then(() => second.get(flags, 'sale')),
+    ])
+    t.expect(values).toEqual(['on', 'on'])
+
+    await sleep(1000)
+    t.expect(warnings.filter((message) => message.includes('cluster key'))).toEqual([])
+  })
+
+  test('rejects the start if it happens every time, and names the proxy as a cause', async (t) => {
+    const proxy = await startProxy(t, await startServer(t), Number.POSITIVE_INFINITY)
+
+    await t.expect(createLocalNode(t, { peers: [proxy] }).start()).rejects.toThrow('or is a proxy')
+  })
+})
 
 describe.concurrent('a node that its peer refuses', () => {
   test.for([
