@@ -43,10 +43,11 @@ function stepOf(fields: Fields): [string, number] {
 }
 
 describe('the next step of a seed', () => {
-  test('row 0: is another dial of an address that may be balanced, ten times', () => {
+  test('row 0: is another dial of an address that may be balanced, ten times soon and ten times later', () => {
     const fields = { presence: 'connected', phase: 'reached', mayBeBalanced: true } as const
-    expect(stepOf({ ...fields, redialCount: 9 })).toEqual(['redial', 63_000])
-    expect(stepOf({ ...fields, redialCount: 10 })).toEqual(['none', Infinity])
+    expect(stepOf({ ...fields, redialCount: 9 })).toEqual(['redial', 60_200])
+    expect(stepOf({ ...fields, redialCount: 19 })).toEqual(['redial', 63_000])
+    expect(stepOf({ ...fields, redialCount: 20 })).toEqual(['none', Infinity])
   })
 
   test('row 1: is nothing if a neighbour is there', () => {

@@ -46,4 +46,22 @@ describe
         await server.until(({ node }, all) => node.stats()['members_alive'] === all, count)
       }
     })
+
+    test('a new one has the values when it is ready, although it first reaches itself', async (t) => {
+      const { hosts } = new Lan(t, 3)
+      balance(hosts[2]!, [2, 2])
+      const options = { mdns: false, channels: ['shared_db'] }
+      const old = await NodeProcess.start(t, { ...options, host: hosts[0]! })
+      await old.run(({ node }) => node.set('shared_db', 'site/mode', 'night'))
+      await old.until(({ node }) => node.isReady())
+
+      const added = await NodeProcess.start(t, {
+        ...options,
+        host: hosts[1]!,
+        peers: [addressOf(3)],
+      })
+      await added.until(({ node }) => node.isReady())
+      const mode = await added.run(({ node }) => node.get('shared_db', 'site/mode'))
+      t.expect(mode).toBe('night')
+    })
   })
