@@ -10,6 +10,7 @@ import { silentLog } from '../../../src/engine/basics/log.ts'
 import { createIdentity } from '../../../src/engine/network/identity.ts'
 import { createLibp2pNode, type Libp2pNode } from '../../../src/engine/network/libp2p-node.ts'
 import { limits } from '../../../src/engine/network/limits.ts'
+import { maxFrameBytes } from '../../../src/engine/network/network.ts'
 import { sendSyncRequest, serveSyncRequest } from '../../../src/engine/network/sync-streams.ts'
 import { Telemetry } from '../../../src/engine/basics/telemetry.ts'
 
@@ -85,6 +86,22 @@ async function countPartsPerTurn(response: Response): Promise<number[]> {
   }
   return counts
 }
+
+test('a sync response arrives in small frames, also once its window is full', async () => {
+  const [client, server] = [await startNode(), await startNode()]
+  const connection = await client.dial(server.getMultiaddrs())
+  const parts = Array.from({ length: 4 }, () => randomBytes(200_000))
+  await server.handle('/sync', (stream) => serveSyncRequest(stream, () => parts))
+
+  const stream = await connection.newStream('/sync')
+  const frameSizes: number[] = []
+  stream.addEventListener('message', ({ data }) => frameSizes.push(data.byteLength))
+  stream.send(Uint8Array.of(1, 0))
+  await once(stream, 'remoteCloseWrite')
+
+  expect(frameSizes.reduce((sum, bytes) => sum + bytes)).toBeGreaterThan(800_000)
+  expect(Math.max(...frameSizes)).toBe(maxFrameBytes)
+})
 
 describe('reading a sync response', () => {
   test('yields once for each 16 kB, however many parts they hold', async () => {
