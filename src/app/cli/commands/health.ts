@@ -1,7 +1,6 @@
 /** The diagnostic commands `check`, `bench`, `settings` and `asterisk status`. */
 import type { BridgeStatus } from '../../../pbx/bridge/bridge.ts'
 import type { ApiClient } from '../../api/client/client.ts'
-import { requestBridgeStatus } from '../../setup/asterisk/inspect/running-node.ts'
 import { ifNotFound } from '../../api/client/fallbacks.ts'
 import { timeoutMsOf } from '../../api/route-table.ts'
 import type { Check, NodeInfo } from '../../api/schemas.ts'
@@ -92,7 +91,7 @@ export const healthCommands: readonly Command[] = [
 
 /** Fetches the status of the node's bridge, or undefined if the node has none. */
 export function fetchBridgeStatus(client: ApiClient): Promise<BridgeStatus | undefined> {
-  return requestBridgeStatus(client).catch(ifNotFound(undefined))
+  return client.request('getAsterisk').catch(ifNotFound(undefined)) as Promise<never>
 }
 
 /**
