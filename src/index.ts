@@ -4,6 +4,7 @@
  *
  * @packageDocumentation
  */
+import './engine/basics/check-runtime.ts'
 
 export { createNode, defineChannel, Node, type NodeOptions, type WatchOptions } from './pbx/node.ts'
 export type { NodeStatus } from './engine/runtime/lifecycle.ts'

@@ -4,6 +4,7 @@
  *
  * @packageDocumentation
  */
+import './engine/basics/check-runtime.ts'
 
 export {
   entityIdOf,
