@@ -19,7 +19,7 @@ test.for([
 ] as const)('a link that stays %s may be banned by fail2ban: %s', async ([link, mayBeBanned]) => {
   const client = new ApiClient('unused')
   const status = { sipListen: '127.0.0.70:5070', link, roundTrip: false, problems: [] }
-  vi.spyOn(client, 'asterisk').mockResolvedValue(status)
+  vi.spyOn(client, 'request').mockResolvedValue(status)
 
   const timeouts = { timeoutMs: 1, refusalTimeoutMs: 1 }
   const problems = await verifyRoundTrip(client, settings, timeouts, new AbortController().signal)

@@ -10,10 +10,10 @@ import { verifyCluster } from '../../../src/app/setup/asterisk/verify/cluster.ts
 function clientWith(...stages: string[][]): ApiClient {
   const remaining = [...stages]
   let readCount = 0
-  const client = {
-    members: async () => [],
+  const routes = {
+    listMembers: async () => [],
     check: async () => ({ agreed: false, alarms: remaining[0] }),
-    async node() {
+    async getNode() {
       const conditions = remaining[0]!.map((kind) => ({ kind }))
       // A poll reads the conditions before and after the check.
       readCount += 1
@@ -21,7 +21,7 @@ function clientWith(...stages: string[][]): ApiClient {
       return { conditions }
     },
   }
-  return client as unknown as ApiClient
+  return { request: (id: keyof typeof routes) => routes[id]() } as unknown as ApiClient
 }
 
 describe('the setup of a server that finds no other', () => {

@@ -37,45 +37,51 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
   }
 
   test('refuses to replace a change that the user has not seen, and shows it', async () => {
-    await pbx1.client.putValue('desk/1', 'first')
+    await pbx1.client.request('putValue', { key: 'desk/1', query: { value: 'first' } })
     const page = await openPage(pbx1.loginUrl, { viewport: { width: 1280, height: 600 } })
     await edit(page, 'desk/1', 'mine')
 
-    await pbx1.client.deleteValue('desk/1')
+    await pbx1.client.request('deleteValue', { key: 'desk/1' })
     await click(page, 'Save')
     await waitForAlert(page, 'It is deleted.')
 
     await page.context().setOffline(true)
-    await pbx1.client.putValue('desk/1', 'theirs')
+    await pbx1.client.request('putValue', { key: 'desk/1', query: { value: 'theirs' } })
     await click(page, 'Add it again')
     await waitForAlert(page, 'it is not known whether that was saved')
     await page.context().setOffline(false)
     await waitForAlert(page, 'Its value is now "theirs", and it does not expire.')
 
-    await pbx1.client.putValue('desk/1', 'theirs', hourMs)
+    await pbx1.client.request('putValue', {
+      key: 'desk/1',
+      query: { value: 'theirs', ttlMs: hourMs },
+    })
     await click(page, 'Delete')
     await waitForAlert(page, /Nothing was deleted.*Its value is now "theirs", and it expires at/)
     expect(pbx1.node.get('shared_db', 'desk/1')).toBe('theirs')
     expect(await textsOf(page, '#value .bar button')).toEqual(['Save instead', 'Delete anyway'])
 
     await save(page, 'Save instead')
-    expect(await pbx1.client.value('desk/1')).toMatchObject({
+    expect(await pbx1.client.request('getValue', { key: 'desk/1' })).toMatchObject({
       value: 'mine',
       expiresAt: expect.any(Number),
     })
 
     await page.locator('#hints').scrollIntoViewIfNeeded()
     await pbx2.node.settled()
-    await pbx2.client.putValue('desk/1', 'later')
+    await pbx2.client.request('putValue', { key: 'desk/1', query: { value: 'later' } })
     await waitForAlert(page, /desk\/1 was changed on pbx2, after you saved "mine".*"later"/)
     const banner = await page.getByRole('alert').boundingBox()
     expect(banner!.y).toBeGreaterThan(0)
   })
 
   test('keeps, changes and removes an expiry', async () => {
-    await pbx1.client.putValue('cidname/4711', 'Visitor', 8 * hourMs)
+    await pbx1.client.request('putValue', {
+      key: 'cidname/4711',
+      query: { value: 'Visitor', ttlMs: 8 * hourMs },
+    })
     const readExpiry = async (): Promise<number | undefined> =>
-      (await pbx1.client.value('cidname/4711'))!.expiresAt
+      (await pbx1.client.request('getValue', { key: 'cidname/4711' })).expiresAt
     const original = await readExpiry()
     const page = await openPage(pbx1.loginUrl, { timezoneId: 'Asia/Tokyo' })
 
@@ -97,7 +103,10 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
   })
 
   test('saves the expiry that it shows, also after a conflict', async () => {
-    await pbx1.client.putValue('guest/1', 'theirs', hourMs)
+    await pbx1.client.request('putValue', {
+      key: 'guest/1',
+      query: { value: 'theirs', ttlMs: hourMs },
+    })
     const page = await openPage(pbx1.loginUrl)
     const expiryField = page.getByLabel('Expires')
 
@@ -108,20 +117,25 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
     await waitForAlert(page, 'already in use')
     expect(await expiryField.inputValue()).toBe('')
     await save(page, 'Overwrite')
-    expect(await pbx1.client.value('guest/1')).not.toHaveProperty('expiresAt')
+    expect(await pbx1.client.request('getValue', { key: 'guest/1' })).not.toHaveProperty(
+      'expiresAt',
+    )
 
     await edit(page, 'guest/1', 'mine again')
-    await pbx1.client.putValue('guest/1', 'theirs', hourMs)
+    await pbx1.client.request('putValue', {
+      key: 'guest/1',
+      query: { value: 'theirs', ttlMs: hourMs },
+    })
     await expiryField.press('Enter')
     await waitForAlert(page, 'has changed in the meantime')
     const shown = new Date(await expiryField.inputValue()).getTime()
     await save(page, 'Overwrite')
-    const saved = (await pbx1.client.value('guest/1'))!.expiresAt!
+    const saved = (await pbx1.client.request('getValue', { key: 'guest/1' })).expiresAt!
     expect(Math.abs(saved - shown)).toBeLessThan(61_000)
   })
 
   test('saves an expiry that is typed digit by digit', async () => {
-    await pbx1.client.putValue('guest/2', 'text')
+    await pbx1.client.request('putValue', { key: 'guest/2', query: { value: 'text' } })
     const page = await openPage(pbx1.loginUrl, { locale: 'en-US', timezoneId: 'UTC' })
     const date = new Date(Date.now() + 48 * hourMs).toISOString().slice(0, 10)
     const [year, month, day] = date.split('-')
@@ -130,12 +144,15 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
     await page.getByLabel('Expires').pressSequentially(`${month}${day}${year}1030A`)
     await save(page)
 
-    const saved = (await pbx1.client.value('guest/2'))!.expiresAt!
+    const saved = (await pbx1.client.request('getValue', { key: 'guest/2' })).expiresAt!
     expect(Math.abs(saved - Date.parse(`${date}T10:30Z`))).toBeLessThan(1000)
   })
 
   test('reads a phone number as the import does, and does not add it twice', async () => {
-    await pbx1.client.putValue('cidname/0305550101', 'Imported')
+    await pbx1.client.request('putValue', {
+      key: 'cidname/0305550101',
+      query: { value: 'Imported' },
+    })
     const page = await openPage(`${pbx1.loginUrl}/?search=(030) 555-0101`)
     await expect.poll(() => textsOf(page, '#values li > b')).toEqual(['cidname/0305550101'])
 
@@ -151,7 +168,7 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
   })
 
   test('shows a conflict behind a proxy that drops the ETag, even after a second Enter', async () => {
-    await pbx1.client.putValue('desk/3', 'first')
+    await pbx1.client.request('putValue', { key: 'desk/3', query: { value: 'first' } })
     const page = await openPage(pbx1.loginUrl)
     await page.route('**/db/desk/3', async (route) => {
       if (route.request().method() !== 'GET') return route.continue()
@@ -159,7 +176,7 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
       return route.fulfill({ json: await response.json() })
     })
     await edit(page, 'desk/3', 'mine')
-    await pbx1.client.putValue('desk/3', 'theirs')
+    await pbx1.client.request('putValue', { key: 'desk/3', query: { value: 'theirs' } })
 
     await page.keyboard.press('Enter')
     await waitForAlert(page, 'Its value is now "theirs"')
@@ -171,7 +188,10 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
 
   test('does not make a value permanent that has expired while it was open', async () => {
     const page = await openPage(pbx1.loginUrl)
-    await pbx1.client.putValue('desk/4', 'visitor', 3000)
+    await pbx1.client.request('putValue', {
+      key: 'desk/4',
+      query: { value: 'visitor', ttlMs: 3000 },
+    })
     await edit(page, 'desk/4', 'guest')
     await pbx1.node.until(() => pbx1.node.get('shared_db', 'desk/4') === undefined)
 
@@ -183,7 +203,8 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
   })
 
   test('reports the outcome of a save whose editor was closed, and leaves the next one open', async () => {
-    for (const key of ['desk/5', 'desk/6', 'desk/7']) await pbx1.client.putValue(key, 'first')
+    for (const key of ['desk/5', 'desk/6', 'desk/7'])
+      await pbx1.client.request('putValue', { key, query: { value: 'first' } })
     const page = await openPage(pbx1.loginUrl)
     const release = Promise.withResolvers<void>()
     await page.route('**/db/desk/*', async (route) => {
@@ -197,7 +218,7 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
     }
     await edit(page, 'desk/7', 'half typed')
 
-    await pbx1.client.putValue('desk/5', 'theirs')
+    await pbx1.client.request('putValue', { key: 'desk/5', query: { value: 'theirs' } })
     release.resolve()
     await page
       .locator('#notices')
@@ -208,12 +229,13 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
   })
 
   test('finds out whether a save without a response has arrived', async () => {
-    await pbx1.client.putValue('desk/8', 'first')
+    await pbx1.client.request('putValue', { key: 'desk/8', query: { value: 'first' } })
     const page = await openPage(pbx1.loginUrl)
     let doesArrive = false
     await page.route('**/db/desk/8', async (route) => {
       if (route.request().method() !== 'PUT') return route.continue()
-      if (doesArrive) await pbx1.client.putValue('desk/8', 'mine')
+      if (doesArrive)
+        await pbx1.client.request('putValue', { key: 'desk/8', query: { value: 'mine' } })
       return route.abort('connectionreset')
     })
     await edit(page, 'desk/8', 'mine')
@@ -228,7 +250,7 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
   })
 
   test('confirms a save that arrives after the browser has given up', async () => {
-    await pbx1.client.putValue('guest/3', 'first')
+    await pbx1.client.request('putValue', { key: 'guest/3', query: { value: 'first' } })
     const page = await openPage(pbx1.loginUrl)
     await page.route('**/db/guest/3', (route) =>
       route.request().method() === 'PUT' ? route.abort('timedout') : route.continue(),
@@ -237,7 +259,7 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
     await click(page, 'Save')
     await waitForAlert(page, 'but may still arrive')
 
-    await pbx1.client.putValue('guest/3', 'mine')
+    await pbx1.client.request('putValue', { key: 'guest/3', query: { value: 'mine' } })
 
     await page.getByText('guest/3 is saved').waitFor()
     expect(await page.getByRole('dialog').count()).toBe(0)
@@ -277,7 +299,7 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
 
   test('ignores the second click of a double click, and a selection that ends outside', async () => {
     await pbx1.node.set('device_state', 'Custom:door', 'INUSE')
-    await pbx1.client.putValue('desk/2', 'text')
+    await pbx1.client.request('putValue', { key: 'desk/2', query: { value: 'text' } })
     const page = await openPage(pbx1.loginUrl)
 
     await page.locator('[data-device="Custom:door"]').click()

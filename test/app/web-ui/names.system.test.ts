@@ -83,7 +83,7 @@ describe('a name from the phone book', () => {
   fullTest('follows a change on another server', async () => {
     await using page = await openPage()
     for (const name of ['Gate', 'Warehouse']) {
-      await pbx2.client.putValue('cidname/106', name)
+      await pbx2.client.request('putValue', { key: 'cidname/106', query: { value: name } })
       await expect.poll(() => textsOf(page, lamp(106))).toEqual([`${name} PJSIP/106 In use`])
     }
 

@@ -212,9 +212,9 @@ describe('a reverse proxy', () => {
     const url = await start()
     expect(await lampfield(url, 'get', 'PJSIP/100')).toBe('INUSE\n')
 
-    await pbx.client.deleteValues('book')
+    await pbx.client.requestBulk('deleteValues', { query: { family: 'book' } })
     await lampfield(url, 'db', 'import', pathInDirectory('book.csv'))
-    expect(await pbx.client.values('book')).toHaveLength(2000)
+    expect(await pbx.client.request('listValues', { query: { family: 'book' } })).toHaveLength(2000)
   })
 
   test.for(documentedProxies)(

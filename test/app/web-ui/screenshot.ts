@@ -40,7 +40,7 @@ try {
     const joinFlags =
       clients.length === 0
         ? ['--http', '127.0.0.1:0']
-        : ['--peer', (await clients[0]!.node()).addresses[0]!]
+        : ['--peer', (await clients[0]!.request('getNode')).addresses[0]!]
     nodes.push(
       await startNode(join(directory, name), [
         '--name',
@@ -59,20 +59,38 @@ try {
       (await cli(['check', '--others', '2', '--data-dir', join(directory, 'pbx1')])).code === 0,
   )
   for (const [index, name] of phoneNames.flat().entries()) {
-    await clients[0]!.putValue(`cidname/${101 + index}`, name)
+    await clients[0]!.request('putValue', { key: `cidname/${101 + index}`, query: { value: name } })
   }
-  await clients[0]!.setDeviceState('Custom:night', 'NOT_INUSE')
-  await clients[0]!.setDeviceState('Custom:DND102', 'BUSY')
-  await clients[0]!.setDeviceState('Custom:CF105', 'BUSY')
-  await clients[2]!.setDeviceState('Pause:113', 'INUSE')
-  await clients[1]!.setMailbox('103@default', { newMessages: 2, oldMessages: 0 })
+  await clients[0]!.request('setDeviceState', {
+    key: 'Custom:night',
+    query: { deviceState: 'NOT_INUSE' },
+  })
+  await clients[0]!.request('setDeviceState', {
+    key: 'Custom:DND102',
+    query: { deviceState: 'BUSY' },
+  })
+  await clients[0]!.request('setDeviceState', {
+    key: 'Custom:CF105',
+    query: { deviceState: 'BUSY' },
+  })
+  await clients[2]!.request('setDeviceState', { key: 'Pause:113', query: { deviceState: 'INUSE' } })
+  await clients[1]!.request('setMailbox', {
+    key: '103@default',
+    query: { newMessages: 2, oldMessages: 0 },
+  })
   for (let number = 101; number <= 136; number += 1) {
-    await clients[number % 3]!.setDeviceState(`PJSIP/${number}`, busyPhones[number] ?? 'NOT_INUSE')
+    await clients[number % 3]!.request('setDeviceState', {
+      key: `PJSIP/${number}`,
+      query: { deviceState: busyPhones[number] ?? 'NOT_INUSE' },
+    })
   }
-  await clients[1]!.setDeviceState('Custom:door', 'RINGING')
+  await clients[1]!.request('setDeviceState', {
+    key: 'Custom:door',
+    query: { deviceState: 'RINGING' },
+  })
 
   const page = await browser.newPage({ viewport: { width: 1340, height: 806 } })
-  await page.goto(loginUrlOf((await clients[0]!.node()).page!, httpToken))
+  await page.goto(loginUrlOf((await clients[0]!.request('getNode')).page!, httpToken))
   await page.getByLabel('Group by').selectOption('Person')
   await page.locator('#total', { hasText: '38' }).waitFor()
   await until(async () => (await page.locator('.map line').count()) === 3)

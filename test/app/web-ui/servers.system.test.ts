@@ -199,7 +199,10 @@ describe.runIf(hasPrerequisites('chromium'))('the web UI', () => {
     await using pbx1 = await NodeWithApi.start('pbx1')
     await using pbx2 = await NodeWithApi.start('pbx2', [pbx1])
     const page = await openPage(pbx1.loginUrl)
-    const relayed = (await pbx1.client.members()).map((member) => ({ ...member, connected: false }))
+    const relayed = (await pbx1.client.request('listMembers')).map((member) => ({
+      ...member,
+      connected: false,
+    }))
     const members = [
       { entity: pbx2.node.entity, name: 'pbx2', verdict: 'unreachable', findings: [] },
     ]
