@@ -109,9 +109,9 @@ export class Connection {
     const { owner, clock, socket, remote } = this
     const sentAt = clock.now()
     socket.send(messageBytes.ping, 'other', () => {
-      remote.owner.handlers?.onGreeting?.(owner.peer, false)
+      remote.owner.handlers?.onGreeting(owner.peer, false)
       remote.socket.send(messageBytes.ping, 'other', () => {
-        owner.handlers?.onGreeting?.(remote.owner.peer, true, clock.now() - sentAt)
+        owner.handlers?.onGreeting(remote.owner.peer, true, clock.now() - sentAt)
         onAck?.()
       })
     })

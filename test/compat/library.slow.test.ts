@@ -88,6 +88,7 @@ import { describe, expect, test } from 'vitest'
 class OwnNetwork implements Network {
   static readonly all: Map<string, OwnNetwork> = new Map()
   readonly connected: Set<string> = new Set()
+  readonly clusterKeys: readonly Uint8Array[] = []
   peer = ''
   handlers: NetworkHandlers | undefined
 
@@ -139,6 +140,20 @@ class OwnNetwork implements Network {
       other.handlers?.onDisconnect(this.peer, '/memory')
     }
   }
+  greet(peer: string): void {
+    this.clock.after(1, () => {
+      if (!this.connected.has(peer)) return
+      OwnNetwork.all.get(peer)!.handlers!.onGreeting(this.peer, false)
+      this.handlers!.onGreeting(peer, true, 1)
+    })
+  }
+  graft(): void {}
+  observedAddresses = (): string[] => []
+  redial = (address: string) => this.dial([address])
+  isListening = async (address: string) => !(await this.isRefused(address))
+  isServing = this.isListening
+  isArriving = (): boolean => false
+  lookUp = async (address: string) => [address]
   async isRefused(address: string): Promise<boolean> {
     return ![...OwnNetwork.all.values()].some((other) => other.addresses().includes(address))
   }

@@ -105,7 +105,7 @@ export class Receiver {
     // A neighbour has delivered a member's heartbeat in a sync, after gossip failed to deliver it.
     // That neighbour may be the only route to the member's part of the cluster, so add the
     // neighbour to the gossipsub mesh.
-    if (isRelayed && isNew && detector.isHeartbeatLate(member)) network.graft?.(evidence.from)
+    if (isRelayed && isNew && detector.isHeartbeatLate(member)) network.graft(evidence.from)
 
     feed.recordAnnouncement(head)
     detector.onHeartbeat(member, head, evidence)

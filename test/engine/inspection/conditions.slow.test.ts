@@ -154,7 +154,7 @@ describe('the alarm for a firewall', () => {
     const handlers = b.network.handlers!
     b.network.handlers = {
       ...handlers,
-      onGreeting: (peer, isAck) => handlers.onGreeting!(peer, isAck, 600),
+      onGreeting: (peer, isAck) => handlers.onGreeting(peer, isAck, 600),
     }
     await cluster.waitFor(() => b.node.members().some(({ distance }) => distance === 'far'), 20_000)
     await cluster.pass(2000)
@@ -178,7 +178,7 @@ describe('the alarm for a firewall', () => {
     const handlers = network.handlers!
     const diagnose = async (delayMs: number): Promise<void> => {
       await sleep(cluster.clock, delayMs)
-      handlers.onObstacle!({ kind: 'cluster-key', host: '10.0.0.2' })
+      handlers.onObstacle({ kind: 'cluster-key', host: '10.0.0.2' })
     }
     network.isListening = async () => true
     network.dial = async (_addresses, _peer, _responseMs, onResponse) => {

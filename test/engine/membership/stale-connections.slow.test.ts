@@ -59,7 +59,7 @@ describe('a connection on which gossip stops while syncs work', () => {
       ...handlers,
       onDisconnect,
       onMessage: () => false,
-      onGreeting: (peer, isAck) => handlers.onGreeting!(peer, isAck, isAck ? 2000 : undefined),
+      onGreeting: (peer, isAck) => handlers.onGreeting(peer, isAck, isAck ? 2000 : undefined),
     }
     await cluster.pass(30_000)
     expect(onDisconnect).not.toHaveBeenCalled()

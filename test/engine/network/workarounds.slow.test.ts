@@ -27,6 +27,7 @@ import { protocolsOf } from '../../../src/engine/network/protocols.ts'
 import { sendSyncRequest } from '../../../src/engine/network/sync-streams.ts'
 import { createPrivateNetwork } from '../../../src/engine/network/private-network.ts'
 import { Telemetry } from '../../../src/engine/basics/telemetry.ts'
+import { idleHandlers } from '../../support/idle-handlers.ts'
 import { sleep } from '../../support/wait.ts'
 
 const telemetry = new Telemetry(silentLog, systemClock)
@@ -454,13 +455,7 @@ describe('a dial', () => {
   async function startNetwork(): Promise<Libp2pNetwork> {
     const options = { cluster: 'ours', listen, mdns: false, clusterKeys, log: silentLog }
     const network = new Libp2pNetwork(options)
-    await network.start(createIdentity(), {
-      onMessage: () => false,
-      onRequest: () => [],
-      onConnect() {},
-      onDisconnect() {},
-      onDiscover() {},
-    })
+    await network.start(createIdentity(), idleHandlers)
     onTestFinished(() => network.stop())
     return network
   }

@@ -112,7 +112,7 @@ describe('invariant 19: a restarted server is ready only with the value that it 
     await cluster.pass(100)
 
     // These are the first bytes of the handshake.
-    network.handlers!.onData!(source.node.peer)
+    network.handlers!.onData(source.node.peer)
     await cluster.pass(200)
     expect(node.isReady()).toBe(false)
 

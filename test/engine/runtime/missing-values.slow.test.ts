@@ -95,7 +95,7 @@ describe.for(['cluster-key', 'cluster-name'] as const)('a first server with its 
 
     const [first] = await addServers(cluster, 1, { peers })
     await cluster.waitFor(() => {
-      first.network.handlers!.onObstacle!({ kind, host: '10.0.0.1', cluster: 'shop' })
+      first.network.handlers!.onObstacle({ kind, host: '10.0.0.1', cluster: 'shop' })
       return first.node.hasJoined()
     })
     expect(isComplete(first)).toBe(true)

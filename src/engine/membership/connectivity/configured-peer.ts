@@ -27,7 +27,7 @@ export class ConfiguredPeer {
     private readonly network: Pick<Network, 'lookUp'>,
     private readonly clock: Clock,
   ) {
-    const needsLookup = network.lookUp !== undefined && isDnsAddress(entry)
+    const needsLookup = isDnsAddress(entry)
     this.addresses = needsLookup ? undefined : [entry]
     this.deadline = clock.now() + dnsTimeoutMs
     this.#lookedUpAt = needsLookup ? Number.NEGATIVE_INFINITY : Number.POSITIVE_INFINITY
@@ -40,7 +40,7 @@ export class ConfiguredPeer {
   async lookUp(telemetry: Telemetry): Promise<void> {
     this.#lookedUpAt = Number.POSITIVE_INFINITY
     try {
-      this.addresses = await this.network.lookUp?.(this.entry)
+      this.addresses = await this.network.lookUp(this.entry)
     } catch (error) {
       // Keep the previous addresses when a lookup fails.
       telemetry.onFailure(`the DNS lookup of ${this.entry}`, error)

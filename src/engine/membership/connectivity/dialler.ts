@@ -4,7 +4,6 @@
  */
 import { DeadlineTimer } from '../../basics/clock.ts'
 import type { EventSink } from '../../basics/event-queue.ts'
-import { limits } from '../../network/limits.ts'
 import type { Network } from '../../network/network.ts'
 import type { Telemetry } from '../../basics/telemetry.ts'
 import type { MembershipEvent } from '../events.ts'
@@ -303,7 +302,7 @@ export class Dialler {
       !isSynced(member) &&
       member.contact.addresses.length === 0 &&
       address.startsWith(`${member.contact.lastRemoteHost}/`)
-    return network.isArriving?.(address) === true || memberlist.others().some(isUnknownNeighbour)
+    return network.isArriving(address) || memberlist.others().some(isUnknownNeighbour)
   }
 
   async #dial(seed: Seed, kind: RunningDial['kind']): Promise<void> {
@@ -356,7 +355,7 @@ export class Dialler {
   async #redial(seed: Seed): Promise<void> {
     const { network, memberlist, clock } = this.deps
     seed.onRedialStarted(clock.now())
-    const peer = await network.redial?.(seed.address, seed.responseTimeoutMs)
+    const peer = await network.redial(seed.address, seed.responseTimeoutMs)
     const isNew =
       peer !== undefined &&
       peer !== memberlist.self.peer &&
@@ -376,7 +375,7 @@ export class Dialler {
     const onRefused = (): void => {
       failure = 'refused'
     }
-    if ((await network.isListening?.(address, timeoutMs, onRefused)) === false) {
+    if (!(await network.isListening(address, timeoutMs, onRefused))) {
       telemetry.onDial('failed')
       seed.onProbeFailed(failure, timeoutMs, this.seeds.contextOf(seed), clock.now())
       // One lost packet is no outage.
@@ -389,9 +388,7 @@ export class Dialler {
     const hasClosed = neighbour?.isConnected === false
     if (hasClosed && unansweredCount === 0 && hasStalledAt(neighbour, seed)) return
 
-    // With a `Network` that cannot probe, every seed answers, and is dialled with a backoff.
-    const canProbe = network.isListening !== undefined
-    const elapsedMs = canProbe ? clock.now() - sentAt : limits.maxRoundTripMs
+    const elapsedMs = clock.now() - sentAt
     const isReplaceable =
       neighbour !== undefined &&
       (await this.#shouldReplaceConnection(neighbour, seed, { unansweredCount, timeoutMs }))
@@ -415,7 +412,7 @@ export class Dialler {
     // The port of a frozen process answers too, and its connection will resume. If the process is
     // running, the fault is on the path of the old connection.
     if (!this.seeds.canFailOver(neighbour, seed)) return false
-    return (await this.deps.network.isServing?.(seed.address, timeoutMs)) === true
+    return this.deps.network.isServing(seed.address, timeoutMs)
   }
 
   /** Closes the connection with `neighbourToReconnect` if it is still silent. */

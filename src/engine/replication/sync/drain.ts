@@ -139,7 +139,7 @@ export class Drain {
     while (this.#pingedAt.has(member) && !signal.aborted) {
       await sleep(clock, pollIntervalMs.near, signal)
     }
-    if (network.greet === undefined || !member.isConnected) return
+    if (!member.isConnected) return
 
     this.#pingedAt.set(member, clock.now())
     network.greet(member.peer)
