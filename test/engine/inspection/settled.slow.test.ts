@@ -188,6 +188,46 @@ describe('settled with a number of servers', () => {
     expect(await cluster.letRun(c.node.settled())).toMatchObject({ agreed: false })
   })
 
+  test.for(['a server has lost power', 'a reader at another site is cut off'])(
+    'takes only as long as a majority needs if %s',
+    async (fault) => {
+      const cluster = new FaithfulCluster({ seed: 1 })
+      const wanLink = cluster.hub.line(['server4'], { roundTripMs: 80 })
+      const [a, b, c] = await cluster.add(3, options)
+      await cluster.add(1, {
+        channels: [{ channel: 'shared_db', publish: false }],
+        peers: [a.name],
+      })
+      await cluster.pass(20_000)
+
+      wanLink.isOut = true
+      if (fault.includes('power')) c.kill({ power: true })
+      const startedAt = cluster.clock.now()
+
+      expect(await outcomeOf(a, 3)).toBe('confirmed')
+      expect(cluster.clock.now() - startedAt).toBeLessThan(100)
+      expect(b.node.get('shared_db', 'site/mode')).toBe('night')
+    },
+  )
+
+  test('returns no report', async () => {
+    const [cluster, a] = await startVirtualCluster(2, options)
+
+    expect(await cluster.letRun(a.node.settled({ servers: 3 }))).toBeUndefined()
+  })
+
+  test('shares its requests among a thousand concurrent calls', async () => {
+    const [cluster, a] = await startVirtualCluster(3, options)
+    await cluster.pass(5000)
+    const request = vi.spyOn(a.network, 'request')
+
+    await a.node.set('shared_db', 'site/mode', 'night')
+    const calls = Array.from({ length: 1000 }, () => a.node.settled({ servers: 3 }))
+    await cluster.letRun(Promise.all(calls))
+
+    expect(request.mock.calls.length).toBeLessThan(10)
+  })
+
   test('does not count a server that only reads', async () => {
     const [cluster, writer] = await startVirtualCluster(1, options)
     await cluster.add(1, { channels: [{ channel: 'shared_db', publish: false }] })
