@@ -13,6 +13,7 @@ const firstNode: CompletenessInputs = {
   silentServer: undefined,
   isFetching: false,
   isDiagnosing: false,
+  unansweredHost: undefined,
 }
 
 const refusal = { cause: 'cluster-name', server: '10.0.0.1' } as const
@@ -36,8 +37,20 @@ describe('the completeness of a node', () => {
     ['row 5: is unknown until the values arrive', unknown, { isFetching: true }, unknown],
     ['row 6: stays unknown during a diagnosis', unknown, { isDiagnosing: true }, unknown],
     ['row 6: stays lacking during a diagnosis', refused, { isDiagnosing: true }, refused],
-    ['row 7: is complete on a first node', unknown, {}, complete],
-    ['row 7: is complete once the cause is gone', refused, {}, complete],
+    [
+      'row 7: stays unknown while a host may be slow',
+      unknown,
+      { unansweredHost: { peer: 'web1', isOverdue: false } },
+      unknown,
+    ],
+    [
+      'row 7: is lacking if a host does not answer',
+      unknown,
+      { unansweredHost: { peer: 'web1', isOverdue: true } },
+      { kind: 'lacking', lack: { cause: 'unanswered-host', server: 'web1' } },
+    ],
+    ['row 8: is complete on a first node', unknown, {}, complete],
+    ['row 8: is complete once the cause is gone', refused, {}, complete],
   ])('%s', ([, state, inputs, expected]) => {
     expect(nextCompleteness(state, { ...firstNode, ...inputs })).toEqual(expected)
   })

@@ -108,14 +108,17 @@ describe.concurrent('a node that its peer refuses', () => {
     await before.stop()
 
     const mistyped = createLocalNode(t, { ...options, clusterKey: wrongKey })
-    await mistyped.start({ waitForJoin: false })
-    await until(() => mistyped.conditions().some(({ kind }) => kind === 'values-missing'))
-    t.expect(mistyped.isReady()).toBe(false)
-    await mistyped.stop()
+    const [, movedFrom] = /movedFrom: '(.+)'/.exec(String(await mistyped.start().catch(String)))!
 
     const corrected = createLocalNode(t, options)
     await corrected.start()
     t.expect([corrected.isReady(), corrected.get(flags, 'sale')]).toEqual([true, 'on'])
+    await corrected.stop()
+
+    const moved = createLocalNode(t, { ...options, clusterKey: wrongKey, movedFrom })
+    await moved.start({ waitForJoin: false })
+    await until(() => moved.conditions().some(({ kind }) => kind === 'values-missing'))
+    t.expect(moved.isReady()).toBe(false)
   })
 
   test('starts if another peer has sent the values', async (t) => {

@@ -21,6 +21,7 @@ export class ConfiguredPeer {
   readonly deadline: number
   /** When the last lookup finished. Infinity during a lookup, and if the entry needs none. */
   #lookedUpAt: number
+  #wasLookupSlow = true
 
   constructor(
     readonly entry: string,
@@ -33,11 +34,17 @@ export class ConfiguredPeer {
     this.#lookedUpAt = needsLookup ? Number.NEGATIVE_INFINITY : Number.POSITIVE_INFINITY
   }
 
+  /** The system's resolver reports a timeout like a missing name, so only its duration tells. */
+  get isNameServerSilent(): boolean {
+    return (this.addresses ?? []).length === 0 && this.#wasLookupSlow
+  }
+
   nextLookupAt(pace: keyof typeof lookupIntervalMs): number {
     return this.#lookedUpAt + lookupIntervalMs[pace]
   }
 
   async lookUp(telemetry: Telemetry): Promise<void> {
+    const startedAt = this.clock.now()
     this.#lookedUpAt = Number.POSITIVE_INFINITY
     try {
       this.addresses = await this.network.lookUp(this.entry)
@@ -47,5 +54,6 @@ export class ConfiguredPeer {
       this.addresses ??= []
     }
     this.#lookedUpAt = this.clock.now()
+    this.#wasLookupSlow = this.#lookedUpAt - startedAt > dnsTimeoutMs
   }
 }
