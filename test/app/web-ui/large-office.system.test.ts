@@ -186,7 +186,7 @@ describe('the web UI of an office with 150 phones', () => {
   })
 
   fullTest('does not say that servers agree while their reducers differ', async (t) => {
-    await using here = await NodeWithApi.start('here')
+    await using here = await NodeWithApi.start('here', [], {}, { latestDevices: [] })
     await here.node.set('device_state', 'Custom:night', 'INUSE')
     const page = await openPage('', desktop, here.loginUrl)
 
