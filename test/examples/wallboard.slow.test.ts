@@ -26,7 +26,7 @@ describe("the manual's wallboard", () => {
     // The example finds the PBX by mDNS, which would leave this machine.
     const { addresses } = await new ApiClient(dataDirectory).request('getNode')
     const loopback = `mdns: false, listen: ['127.0.0.1:0'], peers: ${JSON.stringify(addresses)},`
-    const program = example('library.md', 'latestDevices')
+    const program = example('library.md', 'readFileSync')
       .replace("from 'lampfield'", `from ${JSON.stringify(join(root, 'src/index.ts'))}`)
       .replace('createNode({', `$& ${loopback}`)
     writeFileSync(join(directory, 'wallboard.mts'), program)

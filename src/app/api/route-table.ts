@@ -63,6 +63,7 @@ const bulkColumns = {
 
 const keys = {
   any: 'The device, mailbox or other key',
+  channel: 'The channel, such as `mwi`',
   device: 'The device, such as `Custom:night`',
   phone: 'The device, such as `PJSIP/100`',
   mailbox: 'The mailbox, such as `100@default`',
@@ -150,8 +151,16 @@ const table = {
   listChannels: {
     method: 'GET',
     path: `${apiRoot}/channels`,
-    summary: 'The kinds of state that are shared',
+    summary: 'The kinds of state that are shared, also those that only other members have',
     response: (s) => s.listOf(s.Channel),
+  },
+  listKeys: {
+    method: 'GET',
+    path: `${apiRoot}/channels/*`,
+    summary: 'The keys of a channel with their values, or else with their entries',
+    key: keys.channel,
+    query: (s) => s.KeysQuery,
+    response: (s) => s.listOf(s.KeyView),
   },
   listEntries: {
     method: 'GET',

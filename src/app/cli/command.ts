@@ -4,7 +4,7 @@
  * types of its arguments and options are inferred from its usage string and flags.
  */
 import type { ApiClient } from '../api/client/client.ts'
-import type { Output, Terminal } from '../user-io/terminal.ts'
+import { formatJson, type Output, type Terminal } from '../user-io/terminal.ts'
 
 /** The flags that every command accepts, with their help texts. */
 export const commonFlags = {
@@ -107,7 +107,7 @@ export function command<Usage extends string, Flag extends string = never>(
 
 interface QueryDefinition<TContext, Result> {
   readonly request: (context: TContext) => Promise<Result>
-  readonly show: (result: Result, output: Output, client: ApiClient) => string | Promise<string>
+  readonly show: (result: Result, output: Output, context: TContext) => string | Promise<string>
   readonly isSuccess?: (result: Result) => boolean
 }
 
@@ -125,13 +125,12 @@ export function query<Result, Usage extends string, Flag extends string = never>
   return {
     ...description,
     options: { ...description.options, '--json': 'print JSON' },
-    async run(context) {
-      const { options, terminal, client } = context
-      const result = await request(context as CommandContextOf<Usage, Flag>)
+    async run(untypedContext) {
+      const { options, terminal } = untypedContext
+      const context = untypedContext as CommandContextOf<Usage, Flag>
+      const result = await request(context)
       const text =
-        'json' in options
-          ? JSON.stringify(result, undefined, 2)
-          : await show(result, terminal.stdout, client)
+        'json' in options ? formatJson(result, 2) : await show(result, terminal.stdout, context)
 
       terminal.stdout.write(`${text}\n`)
       return isSuccess(result)

@@ -21,12 +21,14 @@ const builtInReducers: readonly Reducer<any>[] = [
   unionReducer,
 ]
 
+export const customReducerExplanation =
+  'The application combines the entries with its own reducer, which only it can run.'
+
 /** Stands in for a reducer whose code only the application has. */
 const customReducer: Reducer<unknown> = {
   name: 'custom',
   reduce: () => undefined,
-  explain: () =>
-    'The application combines the entries with its own reducer, which only it can run.',
+  explain: () => customReducerExplanation,
 }
 
 const acceptsAnyValue = (value: unknown): value is unknown => value !== undefined

@@ -4,7 +4,7 @@ import { aChannel, type AnyChannel, type ChannelReference } from '../model/chann
 import { LampfieldError } from '../model/error.ts'
 import type { ConfiguredChannel, Settings } from '../options.ts'
 
-type ChannelSettings = Pick<Settings, 'channels'>
+type ChannelSettings = Pick<Settings, 'channels' | 'wording'>
 
 export const requireChannel = (
   settings: ChannelSettings,
@@ -36,7 +36,7 @@ export function requireSubscribedChannel(
 }
 
 function lookUpChannel(
-  { channels }: ChannelSettings,
+  { channels, wording }: ChannelSettings,
   reference: ChannelReference,
 ): ConfiguredChannel {
   assertArgumentType('a channel', reference, aChannel)
@@ -45,6 +45,6 @@ function lookUpChannel(
   if (configuredChannel !== undefined) return configuredChannel
   throw new LampfieldError(
     'channel-closed',
-    `this node has no channel ${name}: let it publish or subscribe to the channel`,
+    `this node has no channel ${name}: ${wording.openChannel}`,
   )
 }

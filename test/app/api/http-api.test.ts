@@ -129,11 +129,9 @@ describe('the HTTP API', () => {
         .map(({ name }: any) => name)
       expect(required, path).toEqual(path.includes('{name}') ? ['name'] : [])
       if (path.endsWith('/events') || path === '/metrics') continue
-      const name = path.includes('mailboxes')
-        ? '7@default'
-        : path.includes('/db/')
-          ? 'desk/7'
-          : 'Custom:door'
+      const names = { mailboxes: '7@default', db: 'desk/7', channels: 'mwi' }
+      const [, name = 'Custom:door'] =
+        Object.entries(names).find(([route]) => path.includes(`/${route}/`)) ?? []
       const response = await fetchWithToken(alpha.url + path.replace('{name}', name))
       expect(response.status, path).toBe(200)
       const [type = ''] = response.headers.get('content-type')!.split(';')

@@ -208,6 +208,7 @@ export class EventHistory {
           ...entry,
           value: detail.value ?? null,
           entityName: this.nameOf(detail.entity),
+          ...(this.node.internals.isUncombined(entry.channel, entry.key) && { uncombined: true }),
           ...(origin.kind === 'late' && { writtenAt: formatIsoTime(origin.writtenAt) }),
         }
       }

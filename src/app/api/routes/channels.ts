@@ -25,16 +25,30 @@ export function channelHandlers({ node, history }: RouteDependencies) {
     // `lampfield join` looks for tombstones, to warn that the deletions would spread to the cluster
     // being joined.
     listChannels: () =>
-      node
-        .channels()
-        .filter(({ channel, deletions = 0 }) => deletions > 0 || isChannelListed(node, channel)),
+      [...node.channels(), ...listForeignChannels(node)].filter(
+        ({ channel, deletions = 0 }) => deletions > 0 || isChannelListed(node, channel),
+      ),
+
+    async listKeys({ params: { '*': channel }, query: { pattern } }) {
+      const values = node.list(channel, pattern)
+      if (findBuiltInChannel(channel) !== undefined) return values
+
+      const entries = (await collectEntries(node.entries(channel, pattern))).filter(({ key }) =>
+        node.internals.isUncombined(channel, key),
+      )
+      const uncombinedKeys = Array.from(
+        Map.groupBy(entries, ({ key }) => key),
+        ([key, entries]) => ({ key, value: null, uncombined: true, entries }),
+      )
+      return [...values, ...uncombinedKeys].sort(compareKeys)
+    },
 
     async listEntries({ query: { channel, pattern, server } }) {
       if (server !== undefined && !isMember(node, server)) {
         throw notFoundError(`there is no server ${server}`)
       }
       const entries = await collectEntries(node.entries(channel, pattern, { server }))
-      return entries.sort((a, b) => (a.key < b.key ? -1 : Number(a.key > b.key)))
+      return entries.sort(compareKeys)
     },
 
     explain: ({ params, query }) =>
@@ -53,6 +67,32 @@ export function channelHandlers({ node, history }: RouteDependencies) {
   } satisfies Partial<Handlers>
 }
 
+const compareKeys = (a: { key: string }, b: { key: string }): number =>
+  a.key < b.key ? -1 : Number(a.key > b.key)
+
+/** Lists the channels that live members have, and this node does not. */
+function listForeignChannels(node: Node): schemas.Channel[] {
+  const ownChannels = new Set(node.channels().map(({ channel }) => channel))
+  const foreignRoles = node
+    .members()
+    .filter(({ status }) => status !== 'dead' && status !== 'left')
+    .flatMap(({ channels }) => channels)
+    .filter(({ channel }) => !ownChannels.has(channel))
+
+  return Array.from(
+    Map.groupBy(foreignRoles, ({ channel }) => channel),
+    ([channel, roles]) => ({
+      channel,
+      publish: false,
+      subscribe: false,
+      keys: 0,
+      ownEntries: 0,
+      publishers: roles.filter(({ publish }) => publish).length,
+      subscribers: roles.filter(({ subscribe }) => subscribe).length,
+    }),
+  )
+}
+
 function isMember(node: Node, server: string): boolean {
   const names = node.members().flatMap(({ name, entity }) => [name, entity])
   return names.some((name) => name.toLowerCase() === server.toLowerCase())
@@ -60,11 +100,17 @@ function isMember(node: Node, server: string): boolean {
 
 function explainWithNote(node: Node, channel: string, key: string): schemas.Explanation {
   const explanation = node.explain(channel, key)
+  const isUncombined = explanation.entries.length > 0 && node.internals.isUncombined(channel, key)
   const note =
     channel === 'device_state'
       ? findDuplicatePhonesWarning(explanation.entries, node.members())
       : undefined
 
   const rule = note === undefined ? explanation.rule : `${explanation.rule} ${note}`
-  return { ...explanation, rule, value: explanation.value ?? null }
+  return {
+    ...explanation,
+    rule,
+    value: explanation.value ?? null,
+    ...(isUncombined && { uncombined: true }),
+  }
 }

@@ -66,11 +66,13 @@ const showMembers: ConsoleCommand['run'] = async (client) =>
 const showChannels: ConsoleCommand['run'] = async (client) =>
   formatBanner(
     'Event Channels',
-    (await client.request('listChannels')).map(({ channel, publish, subscribe }) => [
-      `Event Channel Name: ${channel}`,
-      ...(publish ? [`==> Publishing Event Type: ${channel}`] : []),
-      ...(subscribe ? [`==> Subscribing to Event Type: ${channel}`] : []),
-    ]),
+    (await client.request('listChannels'))
+      .filter(({ publish, subscribe }) => publish || subscribe)
+      .map(({ channel, publish, subscribe }) => [
+        `Event Channel Name: ${channel}`,
+        ...(publish ? [`==> Publishing Event Type: ${channel}`] : []),
+        ...(subscribe ? [`==> Subscribing to Event Type: ${channel}`] : []),
+      ]),
   )
 
 export const consoleCommands: readonly ConsoleCommand[] = [

@@ -12,6 +12,7 @@ const commandsByHeading: Readonly<Record<string, readonly string[]>> = {
     'explain',
     'watch',
     'channels',
+    'list',
     'bench',
   ],
   'Device states (BLF):': ['devices', 'get', 'set', 'unset', 'where', 'hints'],

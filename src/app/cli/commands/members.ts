@@ -4,6 +4,8 @@
  */
 import { ifUnsubscribed, wasFound } from '../../api/client/fallbacks.ts'
 import type { Member } from '../../api/schemas.ts'
+import { shellQuote } from '../../../engine/model/name.ts'
+import { findBuiltInChannel } from '../../../pbx/states/built-in-channels.ts'
 import { formatDuration, colourize, formatTable, type Output } from '../../user-io/terminal.ts'
 import { command, query, type Command } from '../command.ts'
 
@@ -41,10 +43,10 @@ export const memberCommands: readonly Command[] = [
   query({
     usage: 'channels',
     summary: 'List the event channels',
-    help: 'Lists the event channels of this node, with the number of servers that publish and subscribe to them.',
+    help: 'Lists the event channels of this node and of the other members, with the number of servers that publish and subscribe to them.',
     request: ({ client }) => client.request('listChannels'),
-    show: (channels, output) =>
-      formatTable(output, channels, {
+    show(channels, output) {
+      const listing = formatTable(output, channels, {
         CHANNEL: ({ channel }) => channel,
         PUBLISH: ({ publish }) => (publish ? 'yes' : 'no'),
         SUBSCRIBE: ({ subscribe }) => (subscribe ? 'yes' : 'no'),
@@ -52,7 +54,12 @@ export const memberCommands: readonly Command[] = [
         OWN: ({ ownEntries }) => ownEntries,
         PUBLISHERS: ({ publishers }) => publishers,
         SUBSCRIBERS: ({ subscribers }) => subscribers,
-      }),
+      })
+      const notes = channels
+        .filter(({ publish, subscribe }) => !publish && !subscribe)
+        .map(({ channel }) => describeHowToRead(channel))
+      return [listing, ...notes].join('\n')
+    },
   }),
   command({
     usage: 'forget <server>',
@@ -80,6 +87,14 @@ export const memberCommands: readonly Command[] = [
     },
   }),
 ]
+
+function describeHowToRead(channel: string): string {
+  const remedy =
+    findBuiltInChannel(channel) === undefined
+      ? `start this node with --read-channel ${shellQuote(channel)}, or add it to read_channel`
+      : 'add it to subscribe_event'
+  return `Only other members have ${channel}. To read it, ${remedy} in lampfield.conf.`
+}
 
 /**
  * Formats a member's alarms, one per line. The `unheard` alarm (no other server has been seen) is
