@@ -651,9 +651,13 @@ class BridgeHistory extends RandomHistory {
   }
 
   /**
-   * Returns the changes that a known limit hides. If the report of a mailbox is lost, and a count
-   * from another server then replaces it in Asterisk's cache, no catch-up can fetch it. The node
-   * finds the change when Asterisk next reads that mailbox.
+   * Returns the changes that a known limit hides. The node finds such a change when Asterisk next
+   * reads that mailbox. There are two limits:
+   *
+   * - The report of a mailbox is lost, and a count from another server then replaces it in Asterisk's
+   *   cache, so no catch-up can fetch it.
+   * - Two nodes have each missed a change of a shared spool. Neither knows when its change happened,
+   *   so the earlier one can win.
    */
   #findHiddenChanges(): UserChange[] {
     const isHidden = ({ site, key, value, isReportLost, hasEntry }: UserChange): boolean =>
@@ -662,8 +666,18 @@ class BridgeHistory extends RandomHistory {
       mailboxes.includes(key) &&
       formatCounts(site.asterisk.spool.get(key)) === value &&
       site.asterisk.mailboxes.get(key)?.eid !== site.asterisk.eid
+    const hasLostToMissedChange = (change: UserChange): boolean => {
+      const { site, key, value, isReceived } = change
+      const agreed = this.#agreedValues.get(key)
+      const isInSpool =
+        mailboxes.includes(key) && formatCounts(site.asterisk.spool.get(key)) === value
+      const isMissedWinner = (other: UserChange): boolean =>
+        other.key === key && other.value === agreed && other.site !== site && !other.isReceived
+      const hasLost = value !== agreed && (change.isHidden ?? this.#changes.some(isMissedWinner))
+      return this.#isStorageShared && isInSpool && !isReceived && hasLost
+    }
     return this.#changes
-      .filter(isHidden)
+      .filter((change) => isHidden(change) || hasLostToMissedChange(change))
       .map((change) => ({ ...change, isReceived: false, isHidden: true }))
   }
 
