@@ -2,7 +2,7 @@
 import type { Clock } from '../engine/basics/clock.ts'
 import { LampfieldError } from '../engine/model/error.ts'
 import { limits } from '../engine/network/limits.ts'
-import type { NetworkHandlers } from '../engine/network/network.ts'
+import { maxFrameBytes, type NetworkHandlers } from '../engine/network/network.ts'
 import type { GossipMessage } from './virtual-lan.ts'
 import type { TcpSocket } from './virtual-tcp.ts'
 
@@ -12,7 +12,7 @@ const messageBytes = { openStream: 50, resetStream: 12, ping: 1 }
  * A stream sends its data in frames. Its flow-control window is the most of one response that other
  * messages have to wait behind.
  */
-const streamBytes = { frame: 64 * 1024, window: 256 * 1024 }
+const streamBytes = { frame: maxFrameBytes, window: 256 * 1024 }
 
 /** @internal A peer to which a node has at least one connection. Dials that cross leave two. */
 export interface Peer {

@@ -78,6 +78,18 @@ export class VirtualLine {
    * TCP reset. New connections work.
    */
   forgotten: { readonly at: number; readonly resets?: Direction | undefined } | undefined
+  /**
+   * @internal How many other transfers use the link in each direction. They keep its buffer full, and
+   * each takes as much bandwidth as the servers together.
+   */
+  competingFlows = 0
+  /** @internal How many bytes an idle link passes without delay, as a traffic shaper does. */
+  burstBytes = 0
+  /**
+   * @internal The next connection that fills the link sends nothing for this long, as when TCP loses
+   * a packet several times.
+   */
+  nextStallMs = 0
   readonly roundTripMs: number
   readonly nat: boolean
   readonly #bytesPerMs: number
@@ -107,14 +119,12 @@ export class VirtualLine {
    */
   transmitPacket(direction: Direction, bytes: number, now: number): number {
     this.bytes += bytes
-    this.#busyUntil[direction] =
-      Math.max(now, this.#busyUntil[direction]) + bytes / this.#bytesPerMs
-    return (
-      this.#busyUntil[direction] -
-      now +
-      (this.roundTripMs + this.delayMs) / 2 +
-      (this.isFull && direction === 'up' ? this.#bufferMs : 0)
-    )
+    const bytesPerMs = this.#bytesPerMs / (1 + this.competingFlows)
+    this.#busyUntil[direction] = Math.max(now, this.#busyUntil[direction]) + bytes / bytesPerMs
+
+    const queuedMs = Math.max(0, this.#busyUntil[direction] - now - this.burstBytes / bytesPerMs)
+    const isBufferFull = this.competingFlows > 0 || (this.isFull && direction === 'up')
+    return queuedMs + (this.roundTripMs + this.delayMs) / 2 + (isBufferFull ? this.#bufferMs : 0)
   }
 }
 

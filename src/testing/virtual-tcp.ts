@@ -13,6 +13,8 @@ const packetSize = { payloadBytes: 1400, headerBytes: 100, controlBytes: 60 }
  * further loss, and gives up after about 15 minutes.
  */
 const retransmission = { minMs: 200, maxMs: 120_000, maxCount: 15 }
+/** A connection fills a link if more than this many of its packets wait for room in the buffer. */
+const bulkPacketCount = 20
 /** The time after which TCP first retransmits a SYN packet. Each further wait is twice as long. */
 const synTimeoutMs = 1000
 
@@ -60,6 +62,16 @@ export class Path {
       at = Math.max(at, wanLink.bufferFreeAt(direction))
     }
     return at
+  }
+
+  /** Returns for how long a connection that fills this path must stall now, and uses that stall up. */
+  takeStallMs(): number {
+    let ms = 0
+    for (const [wanLink] of this.#route) {
+      ms += wanLink.nextStallMs
+      wanLink.nextStallMs = 0
+    }
+    return ms
   }
 
   reverse(): Path {
@@ -239,6 +251,10 @@ export class TcpSocket {
 
   /** Transmits even if the buffer is full again, or one busy connection would starve all others. */
   #onTurn(): void {
+    const isBulk = this.#packets.length - this.#inFlightCount > bulkPacketCount
+    const stallMs = isBulk ? this.path.takeStallMs() : 0
+    if (stallMs > 0) return this.#transmitAfter(stallMs)
+
     if (this.#inFlightCount < this.#packets.length) this.#transmitNextPacket()
     this.retransmitNow()
   }

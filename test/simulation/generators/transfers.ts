@@ -1,6 +1,7 @@
 /**
  * Generates random histories in which lasting values cross a narrow link for longer than any timeout.
- * With a short round trip, the link looks like a LAN. Run them with `npm run simulate -- --transfers`.
+ * With a short round trip, the link looks like a LAN. Downloads may share it, and TCP may stall on it.
+ * At the end, the writer restarts. Run them with `npm run simulate -- --transfers`.
  */
 import type { VirtualLine, VirtualServer } from 'lampfield/testing'
 import { RandomHistory } from './random-history.ts'
@@ -13,28 +14,32 @@ const valueBytes = 1000
 /** How long the link needs to carry the values once. The longest timeout of a connection is 60 s. */
 const transferMs = { min: 65_000, max: 100_000 }
 
-/** About the narrowest link on which a ping is still fast enough for a LAN. */
-const nearLink = { roundTripMs: 1, kbitPerSecond: 500 }
+/** A traffic shaper lets a ping pass at once, so even a narrow link can look like a LAN. */
+const shaperBurstBytes = 3000
 
-/** Runs the history for a seed, and throws if it violates invariant 1, 10 or 24. */
+/** How long TCP stalls on a full link, and how often. */
+const stalls = { ms: { min: 1000, max: 4000 }, intervalMs: { min: 8000, max: 25_000 } }
+
+/** The time in which a restarted server must reconnect and send a small feed, on an idle link. */
+const lampDelay = { baseMs: 5000, roundTrips: 20 }
+
+/** Runs the history for a seed, and throws if it violates invariant 1, 10, 24 or 25. */
 export async function simulateTransfers(seed: number, options: HistoryOptions = {}): Promise<void> {
   await new TransferHistory(seed, options).run()
 }
 
 class TransferHistory extends RandomHistory {
   readonly #linkOptions = {
-    ...(this.chance(0.5)
-      ? nearLink
-      : { roundTripMs: this.pick([1, 40, 600]), kbitPerSecond: this.pick([64, 128]) }),
+    roundTripMs: this.pick([1, 1, 1, 40, 600]),
+    kbitPerSecond: this.pick([64, 128, 500]),
     bufferMs: this.pick([50, 400, 1000]),
     nat: this.chance(0.3),
   }
-  readonly #valueCount = Math.round(
-    ((transferMs.min + this.random() * (transferMs.max - transferMs.min)) *
-      this.#linkOptions.kbitPerSecond) /
-      8 /
-      valueBytes,
-  )
+  readonly #downloadCount = this.pick([0, 0, 1, 3])
+  readonly #hasStalls = this.chance(0.5)
+  /** The share of the link that the downloads leave. */
+  readonly #bytesPerMs = this.#linkOptions.kbitPerSecond / 8 / (1 + this.#downloadCount)
+  readonly #valueCount = Math.round((this.#between(transferMs) * this.#bytesPerMs) / valueBytes)
   /** What shows that a node has given up on the link since the transfer began. */
   readonly #problems: { readonly invariant: number; readonly problem: string }[] = []
 
@@ -43,14 +48,30 @@ class TransferHistory extends RandomHistory {
     const branchSize = this.pick([1, 1, 2])
     const names = Array.from({ length: branchSize }, (_, n) => `server${office.length + n + 1}`)
     const link = this.hub.line(names, this.#linkOptions)
+    link.burstBytes = this.pick([0, shaperBurstBytes, shaperBurstBytes])
     const occasion = this.pick(['burst', 'batches', 'join', 'healing'] as const)
     this.log('==', occasion, this.#valueCount, 'values', names, this.#linkOptions)
+    this.log(
+      '==',
+      this.#downloadCount,
+      'downloads, stalls:',
+      this.#hasStalls,
+      'burst:',
+      link.burstBytes,
+    )
 
-    if (occasion === 'join') await this.#write(this.pick(office), this.#valueCount)
+    let writer = this.pick(office)
+    if (occasion === 'join') {
+      await this.#write(writer, this.#valueCount)
+      link.competingFlows = this.#downloadCount
+    }
     await this.#addServers(branchSize)
-    if (occasion !== 'join') await this.pass(15_000 + 5000 * this.random())
+    if (occasion !== 'join') {
+      await this.pass(15_000 + 5000 * this.random())
+      writer = this.pick(this.servers)
+      link.competingFlows = this.#downloadCount
+    }
 
-    const writer = this.pick(this.servers)
     if (occasion === 'healing') {
       link.isOut = true
       await this.#write(writer, this.#valueCount)
@@ -62,6 +83,11 @@ class TransferHistory extends RandomHistory {
     if (occasion === 'burst') await this.#write(writer, this.#valueCount)
     if (occasion === 'batches') await this.#write(writer, this.pick([10, 200]))
     await this.#expectTransfer(link)
+    await this.#expectLampAfterRestart(writer, link)
+  }
+
+  #between({ min, max }: { readonly min: number; readonly max: number }): number {
+    return min + this.random() * (max - min)
   }
 
   async #addServers(count: number): Promise<VirtualServer[]> {
@@ -122,12 +148,45 @@ class TransferHistory extends RandomHistory {
       node.channels().find(({ channel }) => channel === db)!.keys < this.#valueCount ||
       node.list('device_state').length < this.servers.length
 
+    let stallAt = this.now + this.#between(stalls.intervalMs)
     while (this.servers.some(isBehind)) {
+      if (this.#hasStalls && this.now >= stallAt) {
+        link.nextStallMs = this.#between(stalls.ms)
+        stallAt = this.now + this.#between(stalls.intervalMs)
+        this.log('== TCP stalls for', link.nextStallMs, 'ms')
+      }
       await this.pass(1000)
       const [first] = this.#problems
       if (first !== undefined) this.fail(first.invariant, first.problem)
       if (this.now > endAt) this.fail(1, `${this.servers.find(isBehind)!.name} is still behind`)
     }
     this.log('== the link has carried', link.bytes, 'bytes')
+  }
+
+  /** The deadline is far shorter than the transfer of the values, which all servers now have. */
+  async #expectLampAfterRestart(writer: VirtualServer, link: VirtualLine): Promise<void> {
+    link.competingFlows = 0
+    link.nextStallMs = 0
+    await this.pass(transferMs.max)
+
+    const ending = this.pick(['crash', 'stop', 'planned restart'] as const)
+    this.log('==', writer.name, 'ends:', ending)
+    if (ending === 'crash') writer.kill()
+    else await writer.stop(ending === 'stop' ? {} : { returnMs: 15_000 })
+    await this.pass(3000 * this.random())
+    await writer.start()
+    await writer.node.set('device_state', writer.name, 'RINGING')
+
+    const isDark = ({ node }: VirtualServer): boolean =>
+      node.get('device_state', writer.name) !== 'RINGING'
+    const limitMs = lampDelay.baseMs + lampDelay.roundTrips * link.roundTripMs
+    const tookMs = await this.until(() => !this.servers.some(isDark), limitMs, 50)
+    if (tookMs === undefined) {
+      this.fail(
+        25,
+        `${this.servers.find(isDark)!.name} lacks the lamp of the restarted ${writer.name}`,
+      )
+    }
+    this.log('== the lamp has arrived after', tookMs, 'ms')
   }
 }
