@@ -158,6 +158,14 @@ export const minReducer: Reducer<number> = {
   reduce: (entries) => Math.min(...valuesOf(entries)),
 }
 
+/** The built-in reducers that are useless with a single entry. */
+export const combiningReducers: ReadonlySet<object> = new Set([
+  sumReducer,
+  unionReducer,
+  maxReducer,
+  minReducer,
+])
+
 /**
  * Returns whether a value is a finite number. Use it as the `value` validator of a numeric channel.
  */

@@ -337,15 +337,30 @@ describe('defineChannel', () => {
     expect(node.get(chosen, 'support')).toBe(3)
   })
 
-  test('warns of a lasting channel with a combining reducer', () => {
+  test('warns of a lasting channel with a reducer of its own', () => {
     const warnings = collectWarnings()
     defineChannel({ name: 'flags', value: isFiniteNumber, lasting: true })
     defineChannel({ name: 'notes', value: isFiniteNumber, lasting: true, reducer: latestReducer() })
-    defineChannel({ name: 'record', value: isFiniteNumber, lasting: true, reducer: maxReducer })
+    const reducer = { name: 'count', reduce: (entries: readonly unknown[]) => entries.length }
+    defineChannel({ name: 'record', value: isFiniteNumber, lasting: true, reducer })
     expect(warnings).toEqual([
-      expect.stringMatching(/record is lasting, so its reducer max gets only the newest value/),
+      expect.stringMatching(/record is lasting, so its reducer count gets only the newest value/),
     ])
   })
+
+  test.for(['sumReducer', 'minReducer', 'maxReducer', 'unionReducer'] as const)(
+    'refuses a lasting channel with %s',
+    (name) => {
+      const definition = { name: 'hits', value: isFiniteNumber, reducer: lampfield[name] }
+
+      expect(() => defineChannel({ ...definition, lasting: true })).toThrow(
+        invalidArgumentError(/hits is lasting, .* leave out lasting or the reducer/),
+      )
+      expect(defineChannel({ ...definition, lasting: (key: string) => key === 'limit' }).name).toBe(
+        'hits',
+      )
+    },
+  )
 
   test('refuses the name of a built-in channel', () => {
     expect(() => defineChannel({ name: 'mwi', value: isFiniteNumber })).toThrow(
