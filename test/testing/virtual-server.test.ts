@@ -43,3 +43,7 @@ describe('a virtual server', () => {
     expect(events).toEqual(['started', 'aborted'])
   })
 })
+
+test('a virtual cluster without options has the seed 1', () => {
+  expect(new VirtualCluster().random()).toBe(new VirtualCluster({ seed: 1 }).random())
+})
