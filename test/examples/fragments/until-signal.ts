@@ -12,5 +12,7 @@ export async function runUntilSignal(node: Node, main: (signal: AbortSignal) => 
     if (!signal.aborted) throw error
   } finally {
     await node.stop()
+    // A task that ignores its signal would keep the process alive.
+    if (signal.aborted) setTimeout(() => process.exit(), 1000).unref()
   }
 }
