@@ -14,6 +14,8 @@ export function parseSlotRange(text: string): string {
   )
 }
 
+export const firstSlotOf = (range: string): string => range.replace(rangePattern, 'park:$1@$3')
+
 export function isSlotInRange(device: string, range: string): boolean {
   const [, slot, slotContext] = /^park:(\d+)@(.+)$/.exec(device) ?? []
   const [, first, last, context] = rangePattern.exec(range) ?? []

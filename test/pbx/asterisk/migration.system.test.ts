@@ -36,6 +36,13 @@ const dryRun = (server: PbxServer): Promise<string> =>
 
 const setUp = (server: PbxServer): Promise<string> => server.run('lampfield asterisk setup --yes')
 
+/** Moves a server from SIP publication in the order of the guide. Returns the setup's output. */
+async function migrate(server: PbxServer): Promise<string> {
+  const output = await setUp(server)
+  await restartWith(server, '')
+  return output
+}
+
 describe.runIf(canRun)('two servers with SIP publication', () => {
   const lifetime = fileLifetime()
   let writer: PbxServer
@@ -68,13 +75,12 @@ describe.runIf(canRun)('two servers with SIP publication', () => {
 
     // As in the guide, start the reader's daemon before its Asterisk has been migrated.
     await reader.run('systemctl start')
-    await restartWith(writer, '')
-    const first = await setUp(writer)
+    const first = await migrate(writer)
     expect(first).toContain('Lampfield runs on pbx2, but reports no connected Asterisk')
-    expect(first).not.toMatch(/Hints are shared|warning/)
+    expect(first).not.toContain('Hints are shared')
+    expect(await dryRun(writer)).not.toContain('warning')
 
-    await restartWith(reader, '')
-    expect(await setUp(reader)).toContain('Hints are shared with pbx1.')
+    expect(await migrate(reader)).toContain('Hints are shared with pbx1.')
     await expectShared('NOT_INUSE')
     await expectShared('BUSY')
 
@@ -83,11 +89,26 @@ describe.runIf(canRun)('two servers with SIP publication', () => {
     await expectShared('RINGING')
   })
 
-  test('keep their filters with the lines that the dry run prints', async () => {
+  test('get a suggestion instead of a filter that differs between their peers', async () => {
+    const third =
+      '[third]\ntype = asterisk-publication\ndevice_state = yes\ndevice_state_filter = b\n'
+    const sections = sipPublicationConfig('10.77.0.2').replace(
+      'mailbox_state = yes\n',
+      'device_state_filter = a\n',
+    )
+    await writer.write('/etc/asterisk/old.conf', sections + third)
+    const output = await dryRun(writer)
+
+    expect(output).toMatch(/add the following lines.*\n {2}devices_out = a\|b\n/)
+    expect(output).not.toContain('"devices_out')
+    expect(output).toContain('"mailboxes_out = ^$"')
+  })
+
+  test('keep their filters', async () => {
     // Configure different filters for sending and receiving, and accept no mailbox states.
     await usePublication((other) =>
       sipPublicationConfig(other)
-        .replace('event = asterisk-devicestate\n', '$&@device_state_filter = lamp|sent\n')
+        .replace('event = asterisk-devicestate\n', '$&@device_state_filter = lamp|sent|\\; #\n')
         .replace('mailbox_state = yes\n', 'device_state_filter = ^custom:(lamp|accepted)\n'),
     )
     const expectFiltered = async (state: string, messages: number): Promise<void> => {
@@ -106,10 +127,12 @@ describe.runIf(canRun)('two servers with SIP publication', () => {
     await expectFiltered('INUSE', 1)
 
     for (const server of [writer, reader]) {
-      const lines = (await dryRun(server)).match(/(?<=^ {2})\w+ = .*/gm) ?? []
-      await server.write('/etc/lampfield/lampfield.conf', `[asterisk]\n${lines.join('\n')}\n`)
-      await restartWith(server, '')
+      expect(await migrate(server)).toContain('The setup keeps these limits')
+    }
+    // The filters outlast their sections, also if the setup runs again.
+    for (const server of [writer, reader]) {
       await setUp(server)
+      expect(await dryRun(server)).toMatch(/^No file needs a change/)
     }
     await expectFiltered('BUSY', 2)
 

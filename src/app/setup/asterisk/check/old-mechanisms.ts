@@ -3,6 +3,7 @@
  * between Asterisk servers, and XMPP. `lampfield asterisk setup` warns about them but continues,
  * because Lampfield still works alongside them.
  */
+import { formatSetting } from '../../files/conf-editor.ts'
 import { isTrue, formatLocation, findVariable, type Section } from '../inspect/asterisk-conf.ts'
 import { isCorosyncActive } from '../inspect/corosync.ts'
 import type { NodeConf } from '../inspect/node-conf.ts'
@@ -10,7 +11,7 @@ import type { Pbx } from '../inspect/pbx.ts'
 import { findDirectPublications } from '../inspect/publications.ts'
 import { translateFilters, type TranslatedFilter } from './publication-filters.ts'
 
-const disableStepReference = 'see "Move each server" in the migration guide, step 1'
+const disableStepReference = 'see "Move each server" in the migration guide, step 2'
 const filterStepReference = 'see "Prepare" in the migration guide, step 4'
 
 /**
@@ -25,10 +26,15 @@ export const corosyncMessage =
 
 /**
  * Returns a warning for each older state-sharing mechanism that Asterisk still uses, with
- * instructions for disabling it.
+ * instructions for disabling it. `keptFilters` names the filters that the setup writes itself.
  */
-export async function checkOldMechanisms(pbx: Pbx, nodeConf: NodeConf): Promise<string[]> {
-  return [...(await checkCorosync(pbx)), ...checkPublications(pbx, nodeConf), ...checkXmpp(pbx)]
+export async function checkOldMechanisms(
+  pbx: Pbx,
+  nodeConf: NodeConf,
+  keptFilters: readonly string[],
+): Promise<string[]> {
+  const publicationWarnings = checkPublications(pbx, nodeConf, keptFilters)
+  return [...(await checkCorosync(pbx)), ...publicationWarnings, ...checkXmpp(pbx)]
 }
 
 async function checkCorosync(pbx: Pbx): Promise<string[]> {
@@ -41,7 +47,7 @@ async function checkCorosync(pbx: Pbx): Promise<string[]> {
   return [`${corosyncMessage} ${remedy}, and restart Asterisk (${disableStepReference}).`]
 }
 
-function checkPublications(pbx: Pbx, nodeConf: NodeConf): string[] {
+function checkPublications(pbx: Pbx, nodeConf: NodeConf, keptFilters: readonly string[]): string[] {
   const publications = findDirectPublications(pbx, nodeConf.settings.name)
   const sections = [...publications.inbound, ...publications.outbound]
   if (sections.length === 0) return []
@@ -49,22 +55,27 @@ function checkPublications(pbx: Pbx, nodeConf: NodeConf): string[] {
   return [
     `Asterisk shares states by SIP publication: ${formatSectionList(sections)}. Remove these sections ` +
       `and their inbound-publication sections, and restart Asterisk (${disableStepReference}).`,
-    ...describeFilters(translateFilters(publications), nodeConf),
+    ...describeFilters(translateFilters(publications), nodeConf, keptFilters),
   ]
 }
 
-function describeFilters(filters: readonly TranslatedFilter[], nodeConf: NodeConf): string[] {
-  const warnings: string[] = []
-
-  const lines = filters.flatMap(({ setting, pattern }) =>
-    pattern === undefined ? [] : `  ${setting} = ${pattern}`,
-  )
-  if (lines.length > 0) {
-    const advice =
-      'The publications share only some states. To keep these limits, add the following lines ' +
-      `to [asterisk] of ${nodeConf.file} before you remove the sections (${filterStepReference}):`
-    warnings.push([advice, ...lines].join('\n'))
-  }
+function describeFilters(
+  filters: readonly TranslatedFilter[],
+  nodeConf: NodeConf,
+  keptFilters: readonly string[],
+): string[] {
+  const isKept = ({ setting }: TranslatedFilter): boolean => keptFilters.includes(setting)
+  const warnings = [
+    ...listFilters(
+      filters.filter(isKept),
+      'The setup keeps these limits with the following lines, so run it before you remove the sections',
+    ),
+    ...listFilters(
+      filters.filter((filter) => !isKept(filter)),
+      `To keep these limits, add the following lines to [asterisk] of ${nodeConf.file} before you ` +
+        `remove the sections (${filterStepReference})`,
+    ),
+  ]
 
   const widenedSettings = filters
     .filter(({ differsByPeer }) => differsByPeer)
@@ -77,6 +88,14 @@ function describeFilters(filters: readonly TranslatedFilter[], nodeConf: NodeCon
     )
   }
   return warnings
+}
+
+function listFilters(filters: readonly TranslatedFilter[], advice: string): string[] {
+  const lines = filters.flatMap(({ setting, pattern }) =>
+    pattern === undefined ? [] : `  ${formatSetting(setting, pattern)}`,
+  )
+  if (lines.length === 0) return []
+  return [[`The publications share only some states. ${advice}:`, ...lines].join('\n')]
 }
 
 function checkXmpp(pbx: Pbx): string[] {

@@ -1,7 +1,7 @@
 /**
  * Helps to migrate Asterisk servers that publish states directly to each other over SIP. Their
  * filters in pjsip.conf are translated into Lampfield settings, which `lampfield asterisk setup`
- * suggests to the administrator.
+ * writes, or suggests to the administrator.
  *
  * "In" and "out" are from the node's point of view: `devices_in` filters states from Asterisk to
  * the node, and `devices_out` filters states from the node to Asterisk.
@@ -10,12 +10,22 @@ import { decodeUnicode } from '../../../../engine/model/text.ts'
 import { isTrue, findVariable, type Section } from '../inspect/asterisk-conf.ts'
 import { publicationEvents, type DirectPublications } from '../inspect/publications.ts'
 
+/** The names of the filters in lampfield.conf, with their fields in `AsteriskSettings`. */
+export const filterFields = {
+  devices_in: 'devicesIn',
+  devices_out: 'devicesOut',
+  mailboxes_in: 'mailboxesIn',
+  mailboxes_out: 'mailboxesOut',
+} as const
+
+export type FilterSetting = keyof typeof filterFields
+
 export interface TranslatedFilter {
   /** Name of the setting in the [asterisk] section of lampfield.conf, such as `devices_in`. */
-  readonly setting: string
+  readonly setting: FilterSetting
   /**
-   * The setting's value: a regular expression for device or mailbox names, escaped for
-   * lampfield.conf. Undefined if all states should pass.
+   * The setting's value: a regular expression for device or mailbox names. Undefined if all states
+   * should pass.
    */
   readonly pattern: string | undefined
   /**
@@ -36,6 +46,7 @@ const stateKinds = [
 
 export function translateFilters(publications: DirectPublications): TranslatedFilter[] {
   const { inbound, outbound, isComplete } = publications
+  if (inbound.length === 0 && outbound.length === 0) return []
 
   return stateKinds.flatMap(({ kind, option }) => {
     const publishedFilters = outbound
@@ -65,7 +76,7 @@ function readFilter(section: Section, option: string): string {
 }
 
 function mergeFilters(
-  setting: string,
+  setting: FilterSetting,
   filters: readonly string[],
   { isComplete }: Pick<DirectPublications, 'isComplete'>,
 ): TranslatedFilter {
@@ -83,10 +94,7 @@ function mergeFilters(
   return { setting, pattern: isComplete ? matchNone : undefined, differsByPeer }
 }
 
-/**
- * Escapes the characters that would start a comment in lampfield.conf: any semicolon, and a `#` at
- * the start of a word.
- */
+/** A `#` at the start of a word would begin a comment in lampfield.conf. */
 function escapeValue(pattern: string): string {
-  return pattern.replaceAll(';', '\\;').replaceAll(/(?<=^|\s)#/g, '\\x23')
+  return pattern.replaceAll(/(?<=^|\s)#/g, '\\x23')
 }
