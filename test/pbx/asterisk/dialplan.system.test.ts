@@ -23,7 +23,8 @@ const dialplan = [
   example('asterisk.md', 'PickupChan'),
   example('asterisk.md', '[agents]'),
   '[users]\nexten => 400,1,Queue(support)\n',
-  'exten => 401,hint,Queue:sales_avail\nexten => 701,hint,park:701@parkedcalls\n',
+  'exten => 401,hint,Queue:sales_avail\nexten => 80,hint,confbridge:80\n',
+  'exten => 700,1,Answer()\n same => n,Park(,s)\nexten => 701,hint,park:701@parkedcalls\n',
 ].join('')
 
 const endpoint = (name: string | number, context: string, contact = ''): string =>
@@ -152,6 +153,17 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       await until(() => !callee.isRinging)
     })
 
+    test('**101 picks up while the node restarts', async () => {
+      const call = colleague.dial('101')
+      await until(() => callee.isRinging)
+      await a.run('kill -USR2 $(cat /run/lampfield.pid)')
+      await until(async () => (await where(101)) === '')
+      expect([await caller.dial('**101'), await call]).toEqual([200, 200])
+
+      await a.run('systemctl restart')
+      await untilConnected()
+    })
+
     test('each server shows its own queue, although both have the same name', async () => {
       const freeAgents = (server: PbxServer): Promise<string> =>
         server.manager.get('EXTENSION_STATE(401@users)')
@@ -166,14 +178,31 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       expect(await freeAgents(a)).toBe('NOT_INUSE')
     })
 
-    test('the setup lists the trunks, and prints the line that keeps a parking slot local', async () => {
+    test('a parked call lights the key of another server only if that server shares its slots', async () => {
+      const slot = 'park:701@parkedcalls'
+      expect(await colleague.dial('700')).toBe(200)
+      await expect.poll(() => a.run(`lampfield get ${slot} || true`)).toBe('INUSE')
+      await b.console('devstate change Custom:parked INUSE')
+      await expect.poll(() => a.device('Custom:parked')).toBe('INUSE')
+      expect([await a.device(slot), await b.device(slot)]).toEqual(['NOT_INUSE', 'INUSE'])
+
+      // A server that an earlier release has set up has no such line either.
+      await a.run("sed -i '/^parking_slots/d' /etc/lampfield/lampfield.conf; systemctl restart")
+      await expect.poll(() => a.device(slot)).toBe('INUSE')
+      await untilConnected()
+      expect(await a.run('lampfield asterisk status')).not.toContain('problem')
+      expect(await a.run('lampfield asterisk setup --dry-run')).toBe('No file needs a change.')
+      await a.run("echo 'parking_slots = 701-720@parkedcalls' >>/etc/lampfield/lampfield.conf")
+    })
+
+    test('the setup lists the trunks, and prints the line that keeps a conference local', async () => {
       const conf = await b.run('cat /etc/lampfield/lampfield.conf')
       expect(conf).toContain('trunk = PJSIP/pbx1 ')
       expect(conf).not.toMatch(/trunk = PJSIP\/(lampfield|10\d)/)
 
       const [, hints, line] = /note: These hints .*?: (.*)\. To .*"(.*)"/.exec(outputs[0]!) ?? []
-      expect(hints).toBe('701@users (park:701@parkedcalls)')
-      expect(line).toBe('devices_local = ^Custom:door|^park:')
+      expect(hints).toBe('80@users (confbridge:80)')
+      expect(line).toBe('devices_local = ^Custom:door|^confbridge:')
       expect(await a.run('lampfield asterisk status')).not.toContain('problem')
 
       await a.run(

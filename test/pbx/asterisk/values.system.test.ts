@@ -76,17 +76,21 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('shared values on t
     await untilDeskIs(a, '5002@köln.example.com')
     for (const server of [a, b]) await server.run('systemctl stop lampfield')
     expect(await first.dial('*11104')).toBe(503)
-    await a.run('systemctl start lampfield')
-    await untilDeskIs(a, '5002@köln.example.com')
-    await until(async () => (await curlInDialplan(a, '/db/desk/104')) === '5002@köln.example.com')
-    await expectRings(first, second)
+    // A call that arrives while the node is down waits for it.
+    await Promise.all([expectRings(first, second), a.run('sleep 1; systemctl start lampfield')])
+    expect(await curlInDialplan(a, '/db/desk/104')).toBe('5002@köln.example.com')
     await b.run('systemctl start lampfield')
+    await a.run('systemctl restart lampfield')
     expect(await first.dial('*12104')).toBe(200)
     await until(async () =>
       (await b.run('lampfield check --others 1 || true')).includes('all agree'),
     )
     await untilDeskIs(b, '')
+    const countWaits = async (): Promise<string> =>
+      b.run("grep -c 'Wait(' /var/log/asterisk/verbose.log || true")
+    const waitsBefore = await countWaits()
     expect(await second.dial('104')).toBe(480)
+    expect(await countWaits()).toBe(waitsBefore)
 
     await b.console('dialplan reload')
     const log = await b.run('cat /var/log/asterisk/verbose.log')
