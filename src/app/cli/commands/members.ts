@@ -64,7 +64,7 @@ export const memberCommands: readonly Command[] = [
   command({
     usage: 'forget <server>',
     summary: 'Remove a decommissioned server',
-    help: 'Removes a decommissioned server from the member lists of all servers. It also deletes the message counts that this server left behind, so that the lamps show the mailboxes of the remaining servers. If the server comes back, it rejoins as usual, and the counts of its Asterisk return.',
+    help: 'Removes a decommissioned server from the member lists of all servers. It also deletes the message counts that this server left behind. With mailbox_storage = auto, a server that has the same mailbox and ran beside this one keeps the last count until the mailbox changes. If the server comes back, it rejoins as usual, and the counts of its Asterisk return.',
     examples: ['forget pbx3'],
     async run({ client, args: [server], terminal }) {
       // Forgetting a server can delete its mailboxes. List the mailboxes before and after, to tell
