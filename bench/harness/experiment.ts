@@ -115,7 +115,7 @@ export interface Curve {
  * The context for one run of an experiment: its inputs, and the methods with which it reports results.
  */
 export interface Bench {
-  /** Path of the bundled Lampfield library to benchmark. */
+  /** Path of the main module of the Lampfield library to benchmark. */
   readonly lampfield: string
   /**
    * Whether this run measures the baseline build given by `--against`. Experiments then skip the rows

@@ -27,7 +27,7 @@ export interface ParticipantOptions {
    * Paths of the TLS certificate and private key for `server`. All workers trust this certificate.
    */
   readonly tls: { readonly certificate: string; readonly key: string }
-  /** Path of the bundled Lampfield library. */
+  /** Path of the main module of the Lampfield library. */
   readonly lampfield: string
   /** The path of the built `lampfield` command. */
   readonly executable: string

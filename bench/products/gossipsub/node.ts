@@ -1,6 +1,6 @@
 /**
- * A plain libp2p node with gossipsub, as a baseline for Lampfield. Like Lampfield, it is bundled
- * with its dependencies, so that the startup times are comparable.
+ * A plain libp2p node with gossipsub, as a baseline for Lampfield. Like Lampfield, it loads its
+ * dependencies as they are installed, so that the startup times are comparable.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { gossipsub } from '@chainsafe/libp2p-gossipsub'

@@ -1,7 +1,7 @@
 import { resolve } from 'node:path'
 import type { Product } from '../product.ts'
 
-export const gossipsubBundle: string = resolve('node_modules/.cache/lampfield-bench/gossipsub.mjs')
+export const gossipsubFile: string = resolve('node_modules/.cache/lampfield-bench/gossipsub.mjs')
 
 /**
  * Benchmark adapter for a full mesh of plain libp2p nodes with gossipsub. Unlike Lampfield, it has
@@ -14,7 +14,7 @@ export const bareGossipsub: Product = {
   reportsFailure: false,
 
   async join(participant, onValue) {
-    const { join } = (await import(gossipsubBundle)) as typeof import('./node.ts')
+    const { join } = (await import(gossipsubFile)) as typeof import('./node.ts')
     return join(participant, onValue)
   },
 }

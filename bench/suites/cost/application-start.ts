@@ -9,7 +9,7 @@ import { now } from '../../harness/time.ts'
 
 const execFileAsync = promisify(execFile)
 
-const startsPerRow = 7
+const startCount = 7
 const project = resolve('.artifacts/startup-project')
 
 /** What an application prints. The times are on the clock of `now`, in milliseconds. */
@@ -32,7 +32,7 @@ await node.stop()`
 
 /** measurements.md describes the method. */
 export const applicationStart: Experiment = {
-  title: `An application imports the library and starts a node, ${startsPerRow} times for each row. Times are from \`node app.js\``,
+  title: `An application imports the library and starts a node, ${startCount} times. Times are from \`node app.js\``,
   network: 'loopback',
 
   async run(bench) {
@@ -40,22 +40,15 @@ export const applicationStart: Experiment = {
     mkdirSync(project, { recursive: true })
     writeFileSync(join(project, 'package.json'), '{ "private": true, "type": "module" }')
 
-    // The build given by `--against` exists only as a bundle.
-    const libraries = new Map<string, string>()
-    if (!bench.isBaseline) {
-      await installPackage()
-      libraries.set('the package, as installed', 'lampfield')
-    }
-    libraries.set("the bench's bundle", pathToFileURL(bench.lampfield).href)
+    // The build given by `--against` has the same form, but is no package.
+    if (!bench.isBaseline) await installPackage()
+    const library = bench.isBaseline ? pathToFileURL(bench.lampfield).href : 'lampfield'
+    writeFileSync(join(project, 'app.js'), applicationOf(library))
 
-    for (const [name, library] of libraries) {
-      const row = bench.beginRow(name)
-      writeFileSync(join(project, 'app.js'), applicationOf(library))
-
-      // Leave the first start unmeasured, because it fills the cache of the file system.
-      await runApplication()
-      for (const _ of range(startsPerRow)) await measureStart(row)
-    }
+    const row = bench.beginRow('the package, as installed')
+    // Leave the first start unmeasured, because it fills the cache of the file system.
+    await runApplication()
+    for (const _ of range(startCount)) await measureStart(row)
     rmSync(project, { recursive: true })
   },
 }
