@@ -5,7 +5,16 @@ import { cellLegend, cellsOf, headerCellsOf } from './table.ts'
 
 const legend = `${cellLegend} A plot has a dot for the median, and a bar for the spread.`
 
-export function renderHtmlPage(results: readonly ExperimentResult[], machine: string): string {
+interface PageHeader {
+  readonly summary: readonly string[]
+  /** The machine and its load. */
+  readonly machine: string
+}
+
+export function renderHtmlPage(
+  results: readonly ExperimentResult[],
+  { summary, machine }: PageHeader,
+): string {
   return `<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
@@ -14,13 +23,13 @@ export function renderHtmlPage(results: readonly ExperimentResult[], machine: st
 <style>
 :root { color-scheme: light dark; font-family: sans-serif; line-height: 1.4 }
 body { max-width: 60rem; margin: 2rem auto; padding: 0 1rem }
-table { border-collapse: collapse; margin-bottom: 1rem }
-th, td { padding: 0.2rem 1.5rem 0.2rem 0; border-bottom: 1px solid #8884; text-align: left }
+table { border-collapse: collapse; margin-bottom: 1rem; font-size: 0.85rem }
+th, td { padding: 0.2rem 1.2rem 0.2rem 0; border-bottom: 1px solid #8884; text-align: left; white-space: nowrap }
 figure { margin: 0 }
 figure > svg { max-width: 100%; height: auto }
 </style>
 <h1>Lampfield bench</h1>
-${element('p', `${machine}. ${legend}`)}
+${[...summary, `${machine}.`, legend].map((line) => element('p', line)).join('\n')}
 ${results.map(renderSection).join('\n')}
 </html>
 `

@@ -10,6 +10,8 @@ import { formatFigure, formatCapped, summarise, type Summary } from './statistic
 
 const width = 900
 const fontSize = 13
+/** A generous estimate, because the reader's browser chooses the font. */
+const characterWidth = 0.6 * fontSize
 /**
  * Minimum number of points for drawing a curve. A line through only two points would suggest a
  * trend that was not measured.
@@ -48,10 +50,13 @@ export function renderPlot({ timeline, rows, experiment }: ExperimentResult): st
     if (new Set(curveRows.map(({ name }) => name)).size < minCurvePoints) continue
 
     otherRows = otherRows.filter((row) => !curveRows.includes(row))
-    const panels = measuresOf(curveRows).map((measure) =>
+    const measures = measuresOf(curveRows)
+    const panels = measures.map((measure) =>
       curvePanel(measure, pointsOf(curveRows, measure), curve),
     )
-    const columns = [1, 2, 4].includes(panels.length) ? 2 : 3
+    const titleWidth = characterWidth * Math.max(...measures.map(({ length }) => length))
+    const preferredColumns = [1, 2, 4].includes(panels.length) ? 2 : 3
+    const columns = Math.max(1, Math.min(preferredColumns, Math.floor(width / titleWidth)))
     while (panels.length > 0) {
       grid.push(panels.splice(0, columns).map((panel) => ({ ...panel, width: width / columns })))
     }
@@ -117,7 +122,7 @@ function rowsPanel(
   return {
     height: 70 + 34 * points.length,
     marginTop: 16,
-    marginLeft: 20 + 0.6 * fontSize * labelLength,
+    marginLeft: 20 + characterWidth * labelLength,
     marginRight: 70,
     x: { ...horizontal.scale, grid: true, insetLeft: 20 },
     y: { domain: points.map(labelOf), label: null },
@@ -154,7 +159,11 @@ function timelinePanel({ title, moments, partitionedAt, healedAt, convergedAt }:
       Plot.line(steps, { curve: 'step-after', stroke: blue, strokeWidth: 2 }),
       note('network partition', partitionedAt, 8),
       note('states dropped', peak.at, 40),
-      note(`converged after ${formatFigure(convergedAt - healedAt)} ms`, healedAt, 8),
+      // The healing can be too short to leave room for this note after its start.
+      Plot.text([`converged after ${formatFigure(convergedAt - healedAt)} ms`], {
+        frameAnchor: 'top-right',
+        dy: 8,
+      }),
     ],
   }
 }

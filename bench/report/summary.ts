@@ -17,7 +17,7 @@ export function formatSummary(results: readonly ExperimentResult[]): string[] {
     const [change, partition, crash] = columns.map((column) => medianOf(row, column))
     return `${row.name} agree ${change} after a change, ${partition} after a partition ends, and ${crash} after a crash.`
   })
-  return ['\n\nHow fast do real nodes agree on this machine? These are the medians:', ...lines]
+  return ['How fast do real nodes agree on this machine? These are the medians:', ...lines]
 }
 
 function medianOf(row: ResultRow, column: string): string {
