@@ -61,7 +61,7 @@ describe("a daemon that reads an application's channels", () => {
     )
 
     expect(channels).toMatch(/^rooms +no +yes +1 +0 +1 +2$/m)
-    expect(channels).toMatch(/^scores +no +no +0 +0 +1 +1$/m)
+    expect(channels).toMatch(/^scores +no +no +- +0 +1 +1$/m)
     expect(channels).toContain('--read-channel scores')
     expect(keys).toBe('KEY    VALUE\nchess  "open"\n')
     expect(explanation).toContain('chess is "open". host7 set it last.')
