@@ -179,7 +179,7 @@ export class DaemonConnection {
     const lastKnown = new Map([...this.states.lastKnown].filter(([, lamps]) => isUnlisted(lamps)))
     for (const member of members.filter((each) => !isLiveMember(each) && each.entries > 0)) {
       const lamps = await this.#loadLastKnownLamps(member, polledAt - member.heardAgoMs)
-      if (lamps !== undefined) lastKnown.set(incarnationOf(member), lamps)
+      if (lamps !== undefined) lastKnown.set(member.peer, lamps)
     }
     this.states.updateLastKnownLamps(
       lastKnown,
@@ -191,7 +191,7 @@ export class DaemonConnection {
 
   /** Returns the states that an absent server last reported. They are fetched once per outage. */
   async #loadLastKnownLamps(member: Member, lastKnownAt: number): Promise<LampStates | undefined> {
-    const cached = this.states.lastKnown.get(incarnationOf(member))
+    const cached = this.states.lastKnown.get(member.peer)
     const cachedAt = (cached && this.#outageTimes.get(cached)) ?? -Infinity
     if (Math.abs(lastKnownAt - cachedAt) < lastHeardToleranceMs) return cached
 
@@ -283,5 +283,3 @@ export class DaemonConnection {
     this.#updateOverview({})
   }
 }
-
-const incarnationOf = ({ peer, incarnation }: Member): string => `${peer} ${incarnation}`

@@ -43,7 +43,7 @@ export class StateStore {
   /** Increases whenever the shared values change, so that results derived from them can be cached. */
   valuesRevision = 0
   readonly #statesByChannel = new Map<string, Map<string, KeyState>>()
-  #lastKnownByIncarnation: ReadonlyMap<string, LampStates> = new Map()
+  #lastKnownByPeer: ReadonlyMap<string, LampStates> = new Map()
   /**
    * Devices whose state was just removed. If the cause is a server's death, their lamps should turn
    * grey rather than vanish, but the removals can arrive before the news of the death. These
@@ -103,9 +103,9 @@ export class StateStore {
     return this.#getSortedKeys('device_state', [this.devices, ...this.#lastKnownLamps])
   }
 
-  /** For each incarnation that is dead or has left, the device states that it last reported. */
+  /** For each server that is dead or has left, by peer ID, the device states that it last reported. */
   get lastKnown(): ReadonlyMap<string, LampStates> {
-    return this.#lastKnownByIncarnation
+    return this.#lastKnownByPeer
   }
 
   /** The entity IDs of the servers whose last known states are shown. */
@@ -130,11 +130,11 @@ export class StateStore {
     recentlyRemovedLamps: RemovedLamps,
   ): void {
     const hasSameOutages =
-      lastKnown.size === this.#lastKnownByIncarnation.size &&
-      [...lastKnown].every(([incarnation, lamps]) => this.lastKnown.get(incarnation) === lamps)
+      lastKnown.size === this.#lastKnownByPeer.size &&
+      [...lastKnown].every(([peer, lamps]) => this.lastKnown.get(peer) === lamps)
     if (hasSameOutages && recentlyRemovedLamps.size === 0) return
 
-    this.#lastKnownByIncarnation = lastKnown
+    this.#lastKnownByPeer = lastKnown
     for (const [device, lampState] of recentlyRemovedLamps) {
       if (this.#recentlyRemovedLamps.get(device) === lampState) {
         this.#recentlyRemovedLamps.delete(device)
@@ -186,7 +186,7 @@ export class StateStore {
   }
 
   get #lastKnownLamps(): readonly LampStates[] {
-    return [...this.#lastKnownByIncarnation.values(), this.#recentlyRemovedLamps]
+    return [...this.#lastKnownByPeer.values(), this.#recentlyRemovedLamps]
   }
 
   #getSortedKeys(channel: string, states: readonly LampStates[]): readonly string[] {

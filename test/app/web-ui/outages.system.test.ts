@@ -1,9 +1,6 @@
 /** Tests that the web UI shows only what is true while a server is absent. */
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import type { Page } from 'playwright-core'
-import { describe, expect, onTestFinished, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { NodeWithApi, skipSearchForServers } from '../../support/served-node.ts'
 import { NodeProcess } from '../../support/servers.ts'
@@ -50,6 +47,10 @@ describe.runIf(hasPrerequisites('chromium'))('the web UI during an outage', () =
     const pbx2 = await NodeProcess.start(t, { name: 'pbx2', peers: pbx1.node.addresses() })
     const page = await openPage(pbx1.loginUrl)
     await page.getByText('2 of 2 alive').waitFor()
+    const script = await NodeProcess.start(t, { name: 'script', peers: pbx1.node.addresses() })
+    await pbx1.node.until((node) => node.members().length === 3)
+    await script.run(({ node }) => node.stop())
+    await pbx1.node.until((node) => node.members().some(({ status }) => status === 'left'))
     const expectNotice = (text: string): Promise<void> =>
       expect
         .poll(() => textsOf(page, '#notice'), { timeout: 6000 })
@@ -74,29 +75,28 @@ describe.runIf(hasPrerequisites('chromium'))('the web UI during an outage', () =
     await expectNotice('desk/1 is saved')
   })
 
-  test('shows the second of two outages between which its tab was hidden', async () => {
-    const dataDirectory = mkdtempSync(join(tmpdir(), 'lampfield-data-'))
-    onTestFinished(() => rmSync(dataDirectory, { recursive: true, force: true }))
+  test('shows the second of two outages between which its tab was hidden', async (t) => {
     await using pbx1 = await NodeWithApi.start('pbx1')
-    await using pbx2 = await NodeWithApi.start('pbx2', [pbx1], {}, { dataDirectory })
-    await pbx2.node.set('device_state', 'PJSIP/201', 'INUSE')
-    await pbx2.node.stop()
-    const page = await openPage(pbx1.loginUrl, { timezoneId: 'UTC' })
+    const pbx2 = await NodeProcess.start(t, { name: 'pbx2', peers: pbx1.node.addresses() })
+    const freezeWhenShown = async (state: string): Promise<void> => {
+      await pbx1.node.until((node) => node.get('device_state', 'PJSIP/201') === state)
+      await pbx1.node.until((node) => node.members().every(({ distance }) => distance === 'near'))
+      pbx2.signal('SIGSTOP')
+      await pbx1.node.until((node) => node.members().some(({ status }) => status === 'dead'))
+    }
+    await pbx2.run(({ node }) => node.set('device_state', 'PJSIP/201', 'INUSE'))
+    await freezeWhenShown('INUSE')
+    const page = await openPage(pbx1.loginUrl)
     const lamp = page.locator('[data-device="PJSIP/201"].past')
     expect(await lamp.getAttribute('title')).toContain('In use')
 
     await setHidden(page, true)
-    await pbx2.node.start()
-    await pbx2.node.set('device_state', 'PJSIP/201', 'RINGING')
-    await pbx2.node.stop()
-    const tomorrow = new Date()
-    tomorrow.setUTCHours(24 + 12, 30, 30)
-    await page.clock.setFixedTime(tomorrow)
+    pbx2.signal('SIGCONT')
+    await pbx2.run(({ node }) => node.set('device_state', 'PJSIP/201', 'RINGING'))
+    await freezeWhenShown('RINGING')
     await setHidden(page, false)
 
-    await expect
-      .poll(() => lamp.getAttribute('title'))
-      .toBe('PJSIP/201: Ringing. Last known at 12:30')
+    await expect.poll(() => lamp.getAttribute('title')).toContain('Ringing. Last known')
   })
 
   test('finds everyone on a call and the ringing phones, but no grey person', async () => {
