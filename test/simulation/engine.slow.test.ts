@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { simulateJoins } from './generators/joins.ts'
 import { simulateLasting } from './generators/lasting-values.ts'
+import { simulateLeaders } from './generators/leaders.ts'
 import { simulateOneNetwork } from './generators/one-network.ts'
 import { simulateRareScenarios } from './generators/rare-scenarios.ts'
 import type { HistoryOptions } from './generators/settings.ts'
@@ -35,6 +36,7 @@ const suites: Suite[] = [
   { flags: '--joins', simulate: simulateJoins, gate: 3, full: 32 },
   { flags: '--joins --mixed', simulate: simulateJoins, options: mixed, gate: 1, full: 12 },
   { flags: '--transfers', simulate: simulateTransfers, gate: 3, full: 20, regressions: [8_300_003, 8_500_004, 9_500_022, 9_500_026] },
+  { flags: '--leaders', simulate: simulateLeaders, gate: 4, full: 60 },
   { flags: '--scenes', simulate: simulateRareScenarios, gate: 1, full: 5 },
 ]
 

@@ -7,6 +7,7 @@ import { parseWholeNumber } from './command-line.ts'
 import { Fingerprint } from './fingerprint.ts'
 import { simulateJoins } from './generators/joins.ts'
 import { simulateLasting } from './generators/lasting-values.ts'
+import { simulateLeaders } from './generators/leaders.ts'
 import { simulateOneNetwork } from './generators/one-network.ts'
 import { simulateRareScenarios } from './generators/rare-scenarios.ts'
 import type { HistoryOptions } from './generators/settings.ts'
@@ -23,6 +24,7 @@ const kinds = {
   lasting: { run: simulateLasting, help: 'deletions, expiries, wrong clocks and damaged disks' },
   joins: { run: simulateJoins, help: 'empty servers that join across a WAN link' },
   transfers: { run: simulateTransfers, help: 'long transfers across a narrow link' },
+  leaders: { run: simulateLeaders, help: 'tasks of lead that are drained, fail and are cut off' },
   scenes: { run: simulateRareScenarios, help: 'short scripted histories of rare situations' },
 }
 type Kind = keyof typeof kinds

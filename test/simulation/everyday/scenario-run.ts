@@ -1,4 +1,5 @@
 /** Runs one scenario on a virtual cluster of one release, and collects the measurements. */
+import { once } from 'node:events'
 import type { createNode, Node, NodeOptions } from 'lampfield'
 import { entityIdOf, VirtualCluster, VirtualServer } from '../../../src/testing/virtual-cluster.ts'
 import { networks } from './networks.ts'
@@ -25,7 +26,7 @@ export interface Measurements {
   stale: number
   /** The number of servers that some running server lists more than once at the end. */
   listedTwice: number
-  /** The time for which two servers both took themselves for the leader of a quorum. */
+  /** The time for which two servers both ran the task, or named themselves as the leader. */
   twoLeadersMs: number
   /** The longest time that any node took from starting to having joined. */
   readyMs: number
@@ -74,6 +75,8 @@ export class ScenarioRun {
    */
   readonly #absentPeer: VirtualServer
   readonly #running = new Set<VirtualServer>()
+  /** The servers that run the task of `startTasks`. */
+  readonly #workers = new Set<VirtualServer>()
   readonly #networks: VirtualServer['network'][] = []
   /** The keys of all shared values whose writes have been acknowledged. */
   readonly #writtenKeys: string[] = []
@@ -175,11 +178,25 @@ export class ScenarioRun {
     server.kill()
   }
 
+  /** Lets all servers call `lead`, the youngest first, and waits until one runs the task. */
+  async startTasks(): Promise<void> {
+    for (const server of this.servers.toReversed()) {
+      void server.node.lead(db, { servers: this.servers.length }, async (leading) => {
+        this.#workers.add(server)
+        await once(leading, 'abort')
+        this.#workers.delete(server)
+      })
+      await this.cluster.pass(10)
+    }
+    await this.#timeUntil(() => this.#workers.size > 0)
+  }
+
   /** Pulls the leader's cable until another server has replaced it, recording `twoLeadersMs`. */
   async cutOffLeader(): Promise<void> {
     const { servers, cluster } = this
-    const isLeading = ({ node }: VirtualServer): boolean =>
-      node.leader(db, { servers: servers.length })?.status === 'self'
+    const isLeading = (server: VirtualServer): boolean =>
+      this.#workers.has(server) ||
+      server.node.leader(db, { servers: servers.length })?.status === 'self'
     const leader = servers.find(isLeading)!
 
     cluster.hub.partition([leader.name])

@@ -102,6 +102,7 @@ export const scenarios = {
 
   async 'leader-cut-off'(run) {
     await run.establishCluster()
+    await run.startTasks()
     await run.cluster.pass(2000 * run.cluster.random())
     run.startMeasuring()
     await run.cutOffLeader()

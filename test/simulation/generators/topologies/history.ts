@@ -198,8 +198,22 @@ class TopologyHistory extends RandomHistory {
       upToDateHosts.map(({ node }) => node.leader('device_state', { servers })?.name),
     )
 
-    if (names.size <= 1 && !names.has(undefined)) return undefined
-    return { invariant: 14, problem: `the leaders are ${[...names].map(String).join()}` }
+    if (names.size > 1 || names.has(undefined)) {
+      return { invariant: 14, problem: `the leaders are ${[...names].map(String).join()}` }
+    }
+
+    // A standby may be inactive, and a node of release 3.0 leads if it is the oldest.
+    const mustRun =
+      upToDateHosts.length === running.length &&
+      running.some(({ isCandidate, partner }) => isCandidate && partner === undefined)
+    const leaders = running.filter(({ name, isCandidate }) => names.has(name) && isCandidate)
+    const workers = running.filter(({ runsTask }) => runsTask)
+    const isRight = namesOf(workers).join() === namesOf(leaders).join()
+    if (isRight && (workers.length > 0 || !mustRun)) return undefined
+    return {
+      invariant: 14,
+      problem: `the leader is ${[...names].join()}, and the task runs on [${namesOf(workers).join()}]`,
+    }
   }
 
   // Health checks and alarms

@@ -1,6 +1,7 @@
 /**
  * One server in a random topology, with the operations and faults that a history can apply to it.
  */
+import { once } from 'node:events'
 import type { Node, NodeOptions } from 'lampfield'
 import type { VirtualLine } from 'lampfield/testing'
 import { VirtualServer } from '../../../../src/testing/virtual-cluster.ts'
@@ -46,6 +47,8 @@ export class Host {
    * <server>`.
    */
   readonly activeAlarms = new Set<string>()
+  /** The signal of the last task of `lead` that this host has started. */
+  #leading: AbortSignal | undefined
   readonly #history: RandomHistory
 
   constructor(
@@ -81,6 +84,15 @@ export class Host {
     return live.map(({ name }) => name).sort()
   }
 
+  /** Every other level of the topology calls `lead`, so the leader is often not the oldest host. */
+  get isCandidate(): boolean {
+    return this.release === undefined && this.depth % 2 === 1
+  }
+
+  get runsTask(): boolean {
+    return this.#leading?.aborted === false
+  }
+
   get hasMetParent(): boolean {
     const knownServersJson = JSON.stringify(this.server.disk.get('servers') ?? [])
     return this.parent === undefined || knownServersJson.includes(`"${this.parent.name}"`)
@@ -99,6 +111,7 @@ export class Host {
     }
     await this.server.start({ prepare }, (node) => this.#recordEvents(node))
     this.state = 'running'
+    if (this.isCandidate) this.#lead()
   }
 
   stop(options: { returnMs: number }): Promise<void> {
@@ -184,6 +197,16 @@ export class Host {
       cancel()
       hub.resume(this.name)
     }
+  }
+
+  #lead(): void {
+    const call = this.node.lead('device_state', {}, (leading) => {
+      this.#leading = leading
+      return once(leading, 'abort')
+    })
+    call.catch((error) => {
+      if (error.code !== 'not-running') throw error
+    })
   }
 
   #publishLamp(): Promise<void> {
