@@ -1,8 +1,9 @@
 /** Tests the lasting values that a server wrote before it restarted. */
+import { hash } from 'node:crypto'
 import { defineChannel } from 'lampfield'
 import type { VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { startVirtualCluster } from '../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster, startVirtualCluster } from '../../support/virtual-cluster.ts'
 
 const db = 'shared_db'
 const options = { channels: ['device_state', 'mwi', db] } as const
@@ -42,6 +43,32 @@ describe('a lasting value that a restarted server has written', () => {
     await cluster.pass(5000)
 
     expect(other.node.get(db, 'desk/1')).toBe('Ann')
+  })
+
+  test('is not sent back by a branch that still holds the old feed', async () => {
+    const cluster = new FaithfulCluster({ seed: 1 })
+    const link = cluster.hub.line(['server3'], { roundTripMs: 600, nat: true })
+    const [server, other, branch] = await addServers(cluster, 3, {
+      ...options,
+      peers: ['server1', 'server2'],
+    })
+    await cluster.pass(15_000)
+    for (let number = 0; number < 1000; number += 1) {
+      void server.node.set(db, `file/${number}`, hash('sha512', String(number)))
+    }
+    await cluster.pass(10_000)
+
+    const bytesBefore = link.bytes
+    await server.stop({ returnMs: 15_000 })
+    await server.start()
+    await server.node.set('device_state', 'PJSIP/100', 'RINGING')
+    await cluster.waitFor(() => other.node.get('device_state', 'PJSIP/100') === 'RINGING')
+    await cluster.letRun(other.node.check())
+    await cluster.pass(5000)
+
+    expect(branch.node.get('device_state', 'PJSIP/100')).toBe('RINGING')
+    // The values take 64 kB, even when compressed.
+    expect(link.bytes - bytesBefore).toBeLessThan(64_000)
   })
 
   test('keeps its record on disk until another server replaces it', async () => {
