@@ -289,7 +289,7 @@ const corosyncConfig = (...events: readonly string[]): string =>
 describe('asterisk setup while res_corosync is loaded', () => {
   test.each(['device_state', 'mwi'])('warns if the module shares %s', async (event) => {
     const { warnings } = await dryRunWith({ 'console/corosync show config': corosyncConfig(event) })
-    expect(warnings).toMatch(/^warning: .*"noload => res_corosync.so".*"Move each server".*step 1/)
+    expect(warnings).toMatch(/^warning: .*"noload => res_corosync.so".*"Move each server".*step 2/)
   })
 
   test('does not warn if the module runs but shares no states', async () => {
@@ -535,7 +535,7 @@ describe('asterisk setup while SIP publication is configured', () => {
     })
 
     expect(warnings).toContain(`[other] at ${pathTo('etc/old.conf')}:21, [other-states] at`)
-    expect(warnings).toMatch(/^warning: .*"Move each server".*step 1\)\.\n$/)
+    expect(warnings).toMatch(/^warning: .*"Move each server".*step 2\)\.\n$/)
   })
 
   test('ignores its own sections, and publications to a presence server', async () => {
