@@ -24,7 +24,10 @@ export class RemovedEntries {
 
     const times = this.#times.getOrInsertComputed(feed, () => new Map())
     const id = channelKeyIdOf(key)
-    if (entry !== undefined) return void times.set(id, entry.time)
+    if (entry !== undefined) {
+      times.set(id, entry.time)
+      return
+    }
 
     const time = times.get(id)
     if (time !== undefined) this.#removals.push({ feed, key, time })
