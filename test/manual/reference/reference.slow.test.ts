@@ -9,14 +9,8 @@ import { startNode } from '../../support/cli.ts'
 import { freePort, makeTempDirectory } from '../../support/machine.ts'
 import { until } from '../../support/wait.ts'
 import { root } from '../../support/manual-pages.ts'
-import {
-  alarmsPage,
-  commandsPage,
-  httpPage,
-  libraryPage,
-  metricsPage,
-  settingsPage,
-} from './pages.ts'
+import { alarmsPage, commandsPage, httpPage, metricsPage, settingsPage } from './pages.ts'
+import { advancedLibraryPage, exportedNames, libraryPage, listedNames } from './library-pages.ts'
 import { fetchWithToken } from '../../support/http-token.ts'
 
 const directory = makeTempDirectory()
@@ -32,7 +26,13 @@ describe('the generated reference is up to date', () => {
 
   test('for alarms', () => expectPage('alarms.md', alarmsPage()))
 
-  test('for the library', () => expectPage('library.md', libraryPage()))
+  test('for the library', async () => {
+    expect(listedNames.toSorted(), 'give each export one task in library-pages.ts').toEqual(
+      exportedNames.toSorted(),
+    )
+    await expectPage('library.md', libraryPage())
+    await expectPage('library-advanced.md', advancedLibraryPage())
+  })
 
   test('for routes and metrics', async (t) => {
     // Enable the Asterisk bridge, so that its metrics are listed too. No Asterisk has to be
