@@ -4,7 +4,7 @@
  * SIGTERM drains the server.
  */
 import { once } from 'node:events'
-import { createServer } from 'node:http'
+import { createServer, type ServerResponse } from 'node:http'
 import { createNode } from 'lampfield'
 import { channels, drainRooms, findOwner, hostRooms } from './fragments/room-owners.ts'
 
@@ -16,7 +16,7 @@ await node.start()
 const findLiveDistances = (): string[] =>
   node.members().flatMap(({ status, distance }) => (status === 'alive' ? distance : []))
 
-const http = createServer(async ({ url: path = '' }, response) => {
+async function respond(path: string, response: ServerResponse): Promise<void> {
   response.setHeader('connection', 'close')
   if (path === '/') return void response.end(findLiveDistances().join())
 
@@ -27,7 +27,9 @@ const http = createServer(async ({ url: path = '' }, response) => {
   } catch {
     response.writeHead(503).end()
   }
-})
+}
+
+const http = createServer(({ url: path = '' }, response) => void respond(path, response))
 await once(http.listen(8080), 'listening')
 
 const stopping = new AbortController()

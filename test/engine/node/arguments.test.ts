@@ -351,7 +351,7 @@ describe('defineChannel', () => {
   test.for(['sumReducer', 'minReducer', 'maxReducer', 'unionReducer'] as const)(
     'refuses a lasting channel with %s',
     (name) => {
-      const definition = { name: 'hits', value: isFiniteNumber, reducer: lampfield[name] }
+      const definition = { name: 'hits', value: isFiniteNumber, reducer: (lampfield as any)[name] }
 
       expect(() => defineChannel({ ...definition, lasting: true })).toThrow(
         invalidArgumentError(/hits is lasting, .* leave out lasting or the reducer/),

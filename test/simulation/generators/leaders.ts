@@ -51,7 +51,7 @@ class LeaderHistory extends RandomHistory {
       await this.#start(server)
     }
 
-    const steps = [
+    const steps: (() => Promise<void> | void)[] = [
       () => this.#endCall(),
       () => this.#restart(),
       () => this.#partition(),
@@ -252,8 +252,9 @@ class LeaderHistory extends RandomHistory {
   async #expectNoInterruption(): Promise<void> {
     const [run] = this.#oracle.activeRuns
     await this.pass(5000)
-    if (run?.leading.aborted === true)
+    if (run?.leading.aborted === true) {
       this.fail(27, `the task of ${run.server.name} is interrupted`)
+    }
   }
 
   /** Ends the task in a calm cluster. Its successor must start at once, and have its last write. */
