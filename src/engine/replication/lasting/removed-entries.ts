@@ -6,7 +6,7 @@ import type { WrittenEntry } from '../../model/crdt/version.ts'
 import type { Feed } from '../../feed/feed.ts'
 import { channelKeyIdOf, type ChannelKey } from '../../feed/segment.ts'
 
-interface Removal {
+export interface Removal {
   readonly feed: Feed
   readonly key: ChannelKey
   /** The removed entry's timestamp. The register can already have a later write of the same node. */
