@@ -280,7 +280,7 @@ describe('on_alarm', () => {
   test('mails the beginning and end of each alarm with the script in the manual', async (t) => {
     if (!hasPrerequisites('curl')) t.skip()
     const { port, subjects } = await startMailServer(t)
-    const script = example('monitoring.md', 'smtp://').replace('localhost:25', `127.0.0.1:${port}`)
+    const script = example('hooks.md', 'smtp://').replace('localhost:25', `127.0.0.1:${port}`)
     const server = createServerWithHook(t, 'on_alarm', script)
     await server.start()
     const [{ addresses }] = JSON.parse((await server.runCli('members --json')).out) as [

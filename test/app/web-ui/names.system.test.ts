@@ -38,7 +38,7 @@ beforeAll(async () => {
 
   const file = join(pbx1.directory, 'extensions.csv')
   writeFileSync(file, 'extension,password,name\n101,4711,Reception\n102,,Sales 1\n')
-  const [, ...words] = example('monitoring.md', 'extensions.csv').trim().split(' ')
+  const [, ...words] = example('web-ui.md', 'extensions.csv').trim().split(' ')
   await cli([...words.with(words.indexOf('extensions.csv'), file), '--data-dir', pbx1.directory])
 })
 afterAll(async () => {
@@ -133,10 +133,7 @@ fullDescribe('a wall display', () => {
   })
 
   test("can have any of the manual's tokens in its URL", () => {
-    for (const commands of [
-      example('monitoring.md', 'urandom'),
-      example('containers.md', 'urandom'),
-    ]) {
+    for (const commands of [example('web-ui.md', 'urandom'), example('containers.md', 'urandom')]) {
       const [generate] = /head .*urandom.*?(?= \| install| > token)/.exec(commands)!
       const tokens = execSync(`for i in $(seq 20); do ${generate}; done`, { encoding: 'utf8' })
       expect(tokens).toMatch(/^(\w{16,}\n){20}$/)

@@ -165,7 +165,7 @@ describe('the view by person', () => {
     await fresh.node.set('device_state', 'PJSIP/101', 'INUSE')
     await using page = await browser.newPage()
     await page.goto(`${fresh.loginUrl}/${wallQuery}`)
-    const command = page.getByText(example('monitoring.md', 'extensions.csv'))
+    const command = page.getByText(example('web-ui.md', 'extensions.csv'))
     await command.waitFor()
 
     await fresh.node.set('shared_db', 'cidname/101', 'Ann')

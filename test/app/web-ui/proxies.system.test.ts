@@ -17,8 +17,8 @@ const test = anyTest.runIf(hasPrerequisites('apache2', 'nginx', 'openssl', 'chro
 const directory = makeTempDirectory()
 const pathInDirectory = (name: string): string => join(directory, name)
 const token = 'the-token-behind-the-proxy'
-const apacheExample = example('monitoring.md', 'ProxyPass')
-const nginxExample = example('monitoring.md', 'proxy_pass')
+const apacheExample = example('web-ui.md', 'ProxyPass')
+const nginxExample = example('web-ui.md', 'proxy_pass')
 let browser: Browser
 let pbx: NodeWithApi
 let nodePort: number
@@ -155,8 +155,8 @@ const plainApache = [
 ] as const
 
 const passwordFile = pathInDirectory('passwords')
-const apacheTokenLine = example('monitoring.md', 'RequestHeader').replace('TOKEN', token)
-const nginxTokenLine = example('monitoring.md', 'proxy_set_header').replace('TOKEN', token)
+const apacheTokenLine = example('web-ui.md', 'RequestHeader').replace('TOKEN', token)
+const nginxTokenLine = example('web-ui.md', 'proxy_set_header').replace('TOKEN', token)
 const apacheWithPasswords = `${apacheExample}
   <Location /lamps/>
     AuthType Basic

@@ -161,7 +161,7 @@ export function httpPage({ paths }: any): string {
   )
   return formatPage(
     'HTTP',
-    wrap(`A node serves these routes at the address of its setting \`http\`: see [Monitoring](../monitoring.md#the-web-ui). Every route but the probes
+    wrap(`A node serves these routes at the address of its setting \`http\`: see [The web UI](../web-ui.md). Every route but the probes
       needs the token, as a bearer token or as the password. Parameters are in the query or in the body. Names and shapes follow the REST
       interface of Asterisk, and \`/api/v1/openapi.json\` of a running node describes every response.
       In \`{name}\`, a slash can be written as it is or as \`%2F\`.`),
