@@ -1,6 +1,6 @@
 /**
- * Compares the output that the manual shows with what a command really prints. Times, IDs and the
- * version differ from run to run, so both sides get placeholders for them.
+ * Compares the output that the manual shows with what a command really prints. Times and IDs
+ * differ from run to run, so both sides get placeholders for them.
  */
 import { expect } from 'vitest'
 
@@ -8,8 +8,6 @@ const placeholders: readonly (readonly [RegExp, string])[] = [
   [/(\d{4}-\d\d-\d\d )?\b\d\d:\d\d:\d\d(\.\d{3})?/g, '<time>'],
   [/\b\d+(\.\d)? (ms|s|min|h|d)\b/g, '<duration>'],
   [/^lampfield\.1\.\S+/gm, '<invitation>'],
-  // The lookarounds keep this from matching a part of an IP address.
-  [/(?<![\d.])\d+\.\d+\.\d+(-[\w.]+)?(?![\d.])/g, '<version>'],
 ]
 
 /**
