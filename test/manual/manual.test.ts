@@ -48,6 +48,18 @@ describe('the documentation', () => {
     expect(manualPages.filter((path) => !linked.includes(path))).toEqual([])
   })
 
+  test("the developers' pages lead to no page for administrators", () => {
+    const index = read('src/manual/README.md')
+    const [, part] = /^## For administrators$([^]*?)^## /m.exec(index)!
+    const adminPages = [...part!.matchAll(/\]\(([^)#]+)/g)].map(([, page]) => pagePathOf(page!))
+    const links = manualPages.filter((path) => /\/library[\w-]*\.md$/.test(path)).flatMap(linksOf)
+
+    expect(adminPages).toContain('src/manual/security.md')
+    expect(
+      links.filter(({ target }) => adminPages.includes(target)).map(({ link }) => link),
+    ).toEqual([])
+  })
+
   test('lines have at most 120 characters, tables aside', () => {
     const isLong = (line: string): boolean => line.length > 120 && !line.trim().startsWith('|')
     expect(documents.flatMap((path) => read(path).split('\n').filter(isLong))).toEqual([])
