@@ -32,8 +32,7 @@ const hints = Array.from(
 const asteriskFiles = {
   'pjsip.conf': '[udp]\ntype = transport\nprotocol = udp\nbind = 0.0.0.0\n',
   'modules.conf': '[modules]\nautoload = yes\nnoload = chan_sip.so\n',
-  // The hint 99 makes today's setup write a setting that release 2.0 refuses.
-  'extensions.conf': `[default]\n${hints.join('')}exten => 99,hint,custom:99\n#tryinclude lookup.conf\n`,
+  'extensions.conf': `[default]\n${hints.join('')}#tryinclude lookup.conf\n`,
   'manager.conf':
     '[general]\nenabled = yes\nbindaddr = 127.0.0.1\n[test]\nsecret = test\nread = call\n',
 }
@@ -232,16 +231,14 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
           await install(system, 'today', version)
           if (system === systems[0]) await forgetFromEachSide()
         }
-        await systems[0]!.run(setupCommand)
-        expect(await systems[0]!.run('cat /etc/lampfield/lampfield.conf')).toContain(
-          '\nhint_prefix = custom:',
-        )
+        await systems[0]!.run(`set -e; ${setupCommand}
+          sed -i '/^\\[general\\]/a moved_from = 0123-4567\\nread_channel = rooms' /etc/lampfield/lampfield.conf`)
         await restartUnderLoad(systems[0]!)
         await sleep(7000)
 
         for (const system of systems) {
           await system.run('lampfield backup /var/backups/lampfield')
-          await system.run(example('upgrade.md', 'hint_prefix'))
+          await system.run(example('upgrade.md', 'moved_from'))
         }
         for (const [index, release] of releases.entries()) {
           await install(systems[index]!, release, `${release}.`)
