@@ -284,8 +284,9 @@ describe('a cluster of mixed releases', () => {
         }
       }
       await Promise.all([old.start(release), upgraded.start('current')])
-      for (const key of ['old/1', 'old/2'])
+      for (const key of ['old/1', 'old/2']) {
         await old.client.request('putValue', { key, query: { value: 'x' } })
+      }
       await upgraded.client.requestBulk('importValues', {
         query: {},
         body: { values: ['new/1', 'new/2'].map((key) => ({ key, value: 'x' })) },

@@ -203,8 +203,9 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
   })
 
   test('reports the outcome of a save whose editor was closed, and leaves the next one open', async () => {
-    for (const key of ['desk/5', 'desk/6', 'desk/7'])
+    for (const key of ['desk/5', 'desk/6', 'desk/7']) {
       await pbx1.client.request('putValue', { key, query: { value: 'first' } })
+    }
     const page = await openPage(pbx1.loginUrl)
     const release = Promise.withResolvers<void>()
     await page.route('**/db/desk/*', async (route) => {
@@ -234,8 +235,9 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
     let doesArrive = false
     await page.route('**/db/desk/8', async (route) => {
       if (route.request().method() !== 'PUT') return route.continue()
-      if (doesArrive)
+      if (doesArrive) {
         await pbx1.client.request('putValue', { key: 'desk/8', query: { value: 'mine' } })
+      }
       return route.abort('connectionreset')
     })
     await edit(page, 'desk/8', 'mine')

@@ -28,7 +28,7 @@ async function startAndStall(
     ...handlers,
     [moment](peer: string, handshakeMs?: number, host?: string) {
       added.network.handlers = handlers
-      handlers[moment]!(peer, handshakeMs, host)
+      handlers[moment](peer, handshakeMs, host)
       cluster.hub.pause(stalledHost)
     },
   }
