@@ -79,7 +79,9 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('shared values on t
     // A call that arrives while the node is down waits for it.
     await Promise.all([expectRings(first, second), a.run('sleep 1; systemctl start lampfield')])
     expect(await curlInDialplan(a, '/db/desk/104')).toBe('5002@köln.example.com')
-    await b.run('systemctl start lampfield')
+    // It also waits for the first sync of a node that has lost its values.
+    await b.run('rm -r /var/lib/lampfield/*')
+    await Promise.all([expectRings(second, second), b.run('systemctl start lampfield')])
     await a.run('systemctl restart lampfield')
     expect(await first.dial('*12104')).toBe(200)
     await until(async () =>
