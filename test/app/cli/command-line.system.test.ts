@@ -196,6 +196,8 @@ describe('the commands of running daemons', () => {
     })
     const change = (state: string): Promise<void> =>
       until(async () => {
+        // The watch may not have subscribed yet, so each attempt must be a change.
+        await cli(['unset', 'PJSIP/dora', '--data-dir', join(directory, 'watched')])
         await cli(['set', 'PJSIP/dora', state, '--data-dir', join(directory, 'watched')])
         return output.includes(`-> ${state} by`)
       })

@@ -31,7 +31,7 @@ const devices: Record<string, DeviceState> = {
   'Custom:103': 'INUSE',
   'PJSIP/200': 'NOT_INUSE',
 }
-const [, wallQuery = ''] = /wall:TOKEN@pbx1:8090\/(.*)`/.exec(read('src/manual/monitoring.md'))!
+const [, wallQuery = ''] = /wall:TOKEN@pbx1:8090\/(.*)`/.exec(read('src/manual/web-ui.md'))!
 let browser: Browser
 let pbx1: NodeWithApi
 
