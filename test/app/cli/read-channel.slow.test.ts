@@ -105,6 +105,13 @@ describe("a daemon that reads an application's channels", () => {
     await expect.poll(writeAndRead).toContain('bo: host7 reports "seen at')
   })
 
+  test('prints no control character of a key', async () => {
+    await application.set(rooms, 'left\u202Eright', 'x')
+    await application.settled()
+
+    expect(await outputOf('list', 'rooms', 'left*')).toContain(String.raw`left\u202eright`)
+  })
+
   test('prints no control character of a value', async () => {
     await application.set(rooms, 'odd', '\u001B[2J\u009B31m\u202E\n')
     await application.settled()
