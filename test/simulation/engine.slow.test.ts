@@ -24,7 +24,7 @@ const mixed = { isMixed: true }
 // a bug.
 // prettier-ignore
 const suites: Suite[] = [
-  { flags: '--servers 8', simulate: simulateOneNetwork, gate: 1, full: 30, regressions: [33, 57, 122, 557, 968, 1_030_014] },
+  { flags: '--servers 8', simulate: simulateOneNetwork, gate: 1, full: 30, regressions: [33, 57, 122, 557, 968, 1_030_014, 9_910_005] },
   { flags: '--servers 2', simulate: simulateOneNetwork, options: { size: 2 }, gate: 4, full: 10 },
   { flags: '--servers 3', simulate: simulateOneNetwork, options: { size: 3 }, gate: 2, full: 15, regressions: [32, 48, 220, 290, 730_178] },
   { flags: '--servers 30', simulate: simulateOneNetwork, options: { size: 30 }, gate: 0, full: 2 },
