@@ -112,6 +112,26 @@ describe('a server that stops while it is cut off from a branch, and returns as 
   })
 })
 
+// A node declines only the feed of the last incarnation that it has seen replaced.
+describe('a server beside a branch that returns as a standby twice', () => {
+  test.for([
+    ['a planned restart', { returnMs: 3000 }, 4000],
+    ['a stop', {}, 600],
+  ] as const)('flashes no lamp after %s', async ([, stopOptions, firstStandbyMs]) => {
+    const { cluster, server, others } = await startServers(networks['an office beside a branch']!)
+    const statesOf = recordChanges(others[0]!)
+
+    cluster.hub.cut(server.name, 'server3')
+    await server.stop(stopOptions)
+    await server.start(undefined, (node) => node.standBy(true))
+    await cluster.pass(firstStandbyMs)
+    await server.stop()
+    await startAsStandby(server, 25_000)
+
+    expect(statesOf('PJSIP/ended')).toEqual([undefined])
+  })
+})
+
 describe('a server that has returned as a standby', () => {
   test.for(Object.entries(ends))('is listed once and raises no alarm after %s', async ([, end]) => {
     const { cluster, server } = await startServers(networks['a LAN']!)

@@ -21,7 +21,7 @@ const config: ViteUserConfig = defineConfig({
     },
   ],
   test: {
-    include: ['test/engine/**/*.test.ts'],
+    include: ['test/engine/**/*.test.ts', 'test/simulation/invariants.test.ts'],
     exclude: ['**/*.system.test.ts'],
     globalSetup: join(import.meta.dirname, '../../support/home.ts'),
     testTimeout: 4_500_000,
