@@ -50,6 +50,25 @@ describe('a server that returns as a standby, and then takes another entity ID,'
     expect(statusesOf(viewer, branch.name)).toEqual(['alive'])
   })
 
+  test('is listed once by a server that meets it only under its new entity ID', async () => {
+    const cluster = new FaithfulCluster({ seed: 1 })
+    const [viewer, server] = await addServers(cluster, 2)
+    await cluster.pass(5000)
+    server.kill()
+    await cluster.pass(5000)
+
+    cluster.hub.partition([viewer.name])
+    await startAsStandby(server)
+    await server.node.useEntity(entityIdOf(77))
+    server.node.standBy(false)
+    cluster.hub.heal()
+    await cluster.pass(10_000)
+
+    expect(statusesOf(viewer, server.name)).toEqual(['alive'])
+    expect(viewer.node.conditions().filter(({ severity }) => severity !== 'note')).toEqual([])
+    expect(await cluster.letRun(viewer.node.check())).toMatchObject({ agreed: true })
+  })
+
   test('is no longer dialled at its old address', async () => {
     const cluster = new FaithfulCluster({ seed: 1 })
     const [viewer, old] = await addServers(cluster, 2)
