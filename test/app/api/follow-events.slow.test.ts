@@ -11,7 +11,10 @@ test('a client notices a restart of the daemon, although it has not received an 
     types: ['change'],
     signal: abortController.signal,
   } as const
-  const events = served.client.followEvents(subscription, () => {})
+  const events = served.client.followEvents(
+    () => subscription,
+    () => {},
+  )
   const firstEvent = events.next()
   await expect.poll(async () => (await served.client.request('getStats'))['event_streams']).toBe(1)
 

@@ -105,6 +105,29 @@ describe("a daemon that reads an application's channels", () => {
     await expect.poll(writeAndRead).toContain('bo: host7 reports "seen at')
   })
 
+  test('watches a channel that the daemon reads only after a restart', async () => {
+    const directory = join(makeTempDirectory(), 'late')
+    const { addresses } = await new ApiClient(dataDirectory).request('getNode')
+    const flags = ['--cluster', 'game', '--peer', addresses[0]!]
+    const first = await startNode(directory, flags)
+    const main = await bundle('src/app/cli/main.ts')
+    const watch = spawn(process.execPath, [main, 'watch', '--data-dir', directory])
+    onTestFinished(() => void watch.kill())
+    let output = ''
+    watch.stdout.setEncoding('utf8').on('data', (chunk: string) => (output += chunk))
+    const countStreams = async (): Promise<unknown> =>
+      (await new ApiClient(directory).request('getStats'))['event_streams']
+    await expect.poll(countStreams).toBe(1)
+
+    await first.stop()
+    const second = await startNode(directory, [...flags, '--read-channel', 'players'])
+    onTestFinished(async () => void (await second.stop()))
+    await expect.poll(countStreams).toBe(1)
+    await application.set(players, 'cy', 'online')
+
+    await expect.poll(() => output).toContain('cy: host7 reports "online"')
+  })
+
   test('prints no control character of a key', async () => {
     await application.set(rooms, 'left\u202Eright', 'x')
     await application.settled()
