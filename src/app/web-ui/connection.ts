@@ -164,7 +164,9 @@ export class DaemonConnection {
     const canWrite = headers.get('lampfield-access') !== 'read'
     const servers = [...node.departedServers, ...listMissingServers(node, members), ...members]
     for (const { entity, name } of servers) this.#recordName(entity, name)
-    this.states.isSharedSwitch = createGlobMatcher(...node.latestDevices)
+    // An open page can meet a node of release 3.0, after a downgrade or a failover.
+    const { latestDevices }: Partial<NodeInfo> = node
+    if (latestDevices) this.states.isSharedSwitch = createGlobMatcher(...latestDevices)
     this.#updateOverview({ node, members, canWrite, lastSeenAt: Date.now() })
 
     if (performance.now() - this.#lastFetchedAt.hints > hintsPollIntervalMs) {
