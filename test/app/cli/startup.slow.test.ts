@@ -62,6 +62,8 @@ describe('the start of a client command', () => {
 
   test.for(['status', 'check'])('%s does not load the engine', async (command) => {
     await using served = await NodeWithApi.start('pbx1')
+    // Until the node has joined, `status` exits with 1.
+    await served.client.request('check')
 
     const { urls } = await runWithCoverage([command, '--data-dir', served.directory])
     const sources = urls.flatMap(bundledSourcesOf)
