@@ -1,6 +1,8 @@
 /** Follows the manual's migration guide for SIP publication, XMPP and res_corosync. */
 import { beforeAll, describe, expect, test } from 'vitest'
+import { bundleRevision } from '../../support/bundle.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
+import { example } from '../../support/manual-pages.ts'
 import { corosyncRequirement, hasCorosync, startCorosync } from '../../support/pbx/corosync.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
 import {
@@ -9,6 +11,7 @@ import {
   sipPublicationConfig,
 } from '../../support/pbx/plain-asterisk.ts'
 import { startPbxServers, type PbxServer } from '../../support/pbx/server.ts'
+import { lastRelease, revisions } from '../../support/releases.ts'
 import { toTuple } from '../../support/tuple.ts'
 
 const template = {
@@ -140,6 +143,13 @@ describe.runIf(canRun)('two servers with SIP publication', () => {
     // receiving filter.
     await expect.poll(() => reader.run('lampfield get Custom:sent')).toBe('BUSY')
     expect(await reader.run('lampfield get Custom:accepted || true')).not.toContain('BUSY')
+
+    // The filters also outlast a downgrade, after which the earlier release may ask for its setup.
+    await writer.run(example('upgrade.md', 'moved_from'))
+    const earlierProgram = await bundleRevision(revisions[lastRelease])
+    expect(await writer.run(`node ${earlierProgram} asterisk setup --dry-run`)).toBe(
+      'No file needs a change.',
+    )
   })
 })
 
