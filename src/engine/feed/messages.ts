@@ -226,6 +226,11 @@ export const SyncResponse = codec(
       struct({ channel: text, sums: list(uint), values: list(struct({ key: text, text })) }),
     ),
     stage,
+    /**
+     * Set if the responder may lack lasting values that the requester had when it started: their
+     * checksums differ, and the responder has never completed a sync with the requester.
+     */
+    needsFirstDiff: trailing(flag),
   }),
 )
 export type SyncResponse = ValueOf<typeof SyncResponse>

@@ -67,6 +67,7 @@ const syncResponse = fc.record({
   groups: list(fc.record({ channel: text, mark: uint, sums: list(uint) })),
   shown: list(fc.record({ channel: text, sums: list(uint), values: list(queriedValue) })),
   stage: fc.constantFrom('joined', 'fetching', 'searching'),
+  needsFirstDiff: optional(flag),
 })
 
 interface Codec {

@@ -100,12 +100,13 @@ export class MajorityConfirmation {
 
   /** A member that ignores this node for its entry limit claims to have the feed, but has none. */
   async #fetchLength(member: Member): Promise<ReceivedLength> {
-    const { memberlist, syncClient, syncServer } = this.node
+    const { memberlist, syncClient, syncServer, acks } = this.node
     const claimedLength = syncServer.claimedLengthOf(member)
     const result = await syncClient.syncFeeds(member.peer, 'check')
     if (result.kind === 'failed') return 0
 
     const length = feedLengthIn(result.header, memberlist.self.peer)
-    return length === 0 && claimedLength > 0 ? 'refused' : length
+    if (length === 0 && claimedLength > 0) return 'refused'
+    return acks.mayLackRestoredWrites(member) ? 0 : length
   }
 }

@@ -144,6 +144,7 @@ export class SyncServer {
       groups: lasting.groups,
       shown: runStateQuery(states, request.inquiry),
       stage,
+      needsFirstDiff: lasting.differs && requester.sync.stage === undefined ? true : undefined,
     }
   }
 
