@@ -6,8 +6,8 @@
  * with a higher limit may keep adding keys. As a last resort, the other nodes
  * then ignore all of that member's entries.
  *
- * Lasting values whose author has gone belong to no server's share. The limit therefore also
- * applies to the total number of keys in the cluster state.
+ * Lasting values whose author has restarted or gone belong to no server's share. The limit therefore
+ * also applies to the total number of keys in the cluster state.
  */
 import type { ClusterState } from '../model/cluster-state.ts'
 import { LampfieldError } from '../model/error.ts'
