@@ -80,7 +80,8 @@ export class LeaderConfirmation {
     if (!isDescribed(member) || member.description.candidacies !== undefined) return false
 
     const hasSaidGoodbye = member.status === 'left' || isRestarting(member)
-    const deadline = member.health.lastSeenAt + cleanUpAfterGoodbyeMs
+    // Later goodbyes do not extend the wait, or a series of short-lived nodes would block the task.
+    const deadline = Math.min(member.health.lastSeenAt, this.#startedAt) + cleanUpAfterGoodbyeMs
     return (
       hasSaidGoodbye && publishes(member, this.channel) && this.node.settings.clock.now() < deadline
     )
