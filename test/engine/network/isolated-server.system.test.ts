@@ -146,10 +146,8 @@ describe.concurrent.each(Object.entries(networks))('an isolated server %s', (_, 
       const alarms = [t.expect.stringMatching(reason)]
       t.expect(await logsOfAll()).toEqual(servers.map(() => alarms))
       for (const [index, server] of servers.entries()) {
-        // Only a configured peer of another cluster makes a server lack values. mDNS does not.
-        const lack = dialsSecondHost(options[index]!)
-          ? [t.expect.stringContaining('lacks the values')]
-          : []
+        // Only a configured peer that refuses or is silent makes a server lack values. mDNS does not.
+        const lack = options[index]!.peers ? [t.expect.stringContaining('lacks the values')] : []
         t.expect(await server.run(runCheck)).toMatchObject({
           agreed: false,
           alarms: [...alarms, ...lack],
