@@ -212,7 +212,10 @@ describe('the view by person', () => {
     pbx2.signal('SIGKILL')
     await page.getByRole('alert').filter({ hasText: '1 server is unreachable' }).waitFor()
     await page.getByRole('button', { name: 'Last known 1' }).click()
+    // A search for a state finds only those who are known to be in it.
     await page.locator('#search').fill('pbx2 in use')
+    await expect.poll(() => textsOf(page, '.lamp')).toEqual([])
+    await page.locator('#search').fill('pbx2 last known')
     await expect
       .poll(() => textsOf(page, '.lamp'))
       .toEqual([expect.stringMatching(/^Zoë 105 · Last known at/)])
