@@ -11,6 +11,7 @@ const defaults = {
   isStandby: false,
   isSelf: false,
   isComplete: true,
+  wasCompleteWhileLive: false,
   isActive: false,
   isIgnored: false,
   silentMs: 0,
@@ -25,7 +26,8 @@ function createMember(peer: string, overrides: Facts) {
   return {
     peer,
     status,
-    isEstablished: isComplete || isActive,
+    isEstablished: isComplete || isActive || facts.wasCompleteWhileLive,
+    wasCompleteWhileLive: facts.wasCompleteWhileLive,
     feed: { entity, isComplete, isActive, isIgnored },
     description: { incarnation: facts.started, isStandby },
     health: {
@@ -51,6 +53,9 @@ const cases: [title: string, members: Record<string, Facts>, winner: string | un
   ['row 2: an incomplete feed does not become active', { a: {}, b: { started: 2, isComplete: false } }, 'a'],
   ['row 2: an incomplete feed stays active', { a: {}, b: { started: 2, isComplete: false, isActive: true } }, 'b'],
   ['row 2: an incomplete feed displaces no silent one', { a: { silentMs: 9000 }, b: { isComplete: false } }, 'a'],
+  ['row 2: a feed that was never complete does not win alone', { a: { status: 'dead' }, b: { isComplete: false } }, undefined],
+  ['row 2: a standby with updates on their way wins alone', { a: { status: 'dead' }, b: { isStandby: true, isComplete: false, wasCompleteWhileLive: true } }, 'b'],
+  ['row 2: such a feed displaces no complete one', { a: {}, b: { started: 2, isComplete: false, wasCompleteWhileLive: true } }, 'a'],
   ['row 3: a predecessor does not return', { a: { silentMs: 2000 }, b: { started: 2, knownMs: 1000, status: 'left' } }, undefined],
   ['row 3: nor does one that ranks higher', { a: { started: 2, silentMs: 5000 }, b: { knownMs: 4000, status: 'left' } }, undefined],
   ['row 3: nor does one that was last heard in the same stall', { a: { silentMs: 4000 }, b: { started: 2, knownMs: 4000, status: 'dead' } }, undefined],
