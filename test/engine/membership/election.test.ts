@@ -1,7 +1,11 @@
 /** Checks each row of the table in `src/engine/membership/election/README.md`. */
 import { describe, expect, test } from 'vitest'
+import { systemClock } from '../../../src/engine/basics/clock.ts'
+import type { OwnFeed } from '../../../src/engine/feed/own-feed.ts'
+import type { Description } from '../../../src/engine/membership/description.ts'
 import { electActiveIncarnations } from '../../../src/engine/membership/election/election.ts'
 import type { Member } from '../../../src/engine/membership/member.ts'
+import { Memberlist } from '../../../src/engine/membership/memberlist.ts'
 
 const now = 100_000
 const defaults = {
@@ -87,4 +91,21 @@ describe('the election, with the members in any order', () => {
       expect(electActiveIncarnations(order, self).get('pbx')?.peer).toBe(winner)
     }
   })
+})
+
+test('a feed that is no longer ignored must become complete again before it wins', () => {
+  const memberlist = new Memberlist({ peer: 'self' } as OwnFeed, systemClock, 1000)
+  const member = memberlist.getOrAdd('a')
+  member.health.verdict = { status: 'alive' }
+  memberlist.setDescription(member, { incarnation: 1 } as Description)
+  expect(memberlist.electIncarnations()).toEqual([member])
+
+  member.feed.announced = { ...member.feed.announced, length: 1 }
+  expect(memberlist.electIncarnations()).toEqual([member])
+
+  member.feed = member.feed.createIgnoredCopy()
+  expect(memberlist.electIncarnations()).toEqual([])
+
+  member.feed.isIgnored = false
+  expect(memberlist.electIncarnations()).toEqual([])
 })
