@@ -65,6 +65,31 @@ async function startPairAndBranch(cluster: VirtualCluster, earlier: readonly str
   return { wanLink, standby, active, branch }
 }
 
+test('a standby that wins halfway through a message shows the rest of it', async () => {
+  const cluster = createCluster(1)
+  const standby = await startServer(cluster, 'standby', { entityId })
+  standby.node.standBy(true)
+  const active = await startServer(cluster, 'active', { entityId })
+  const viewer = await startServer(cluster, 'viewer')
+  await cluster.pass(5000)
+
+  // The viewer reads the goodbye while it pauses between the two values of the lamp.
+  cluster.hub.pause('viewer')
+  for (let index = 0; index < 900; index += 1) {
+    void standby.node.set('device_state', `PJSIP/${index}`, 'INUSE')
+  }
+  void setLamp(standby, 'RINGING')
+  void setLamp(standby, 'INUSE')
+  await cluster.pass(20)
+  const stopped = active.stop()
+  await cluster.pass(100)
+  cluster.hub.resume('viewer')
+  await stopped
+
+  await cluster.pass(5000)
+  expect(lampOn(viewer)).toBe('INUSE')
+})
+
 describe.for(seeds)('another site (seed %i)', (seed) => {
   test('follows a standby that takes over after a power loss', async () => {
     const cluster = createCluster(seed)
