@@ -73,6 +73,18 @@ describe('a channel that becomes lasting', () => {
     await old.node.unset(before, 'calls')
     await finishUpdate({ calls: 2, rooms: 1 })
   })
+
+  test('keeps the values of other servers after the update is rolled back', async () => {
+    const { cluster, old, updated } = await startUpdate()
+    await updated.stop()
+    await updated.start({ channels: [before] })
+    await cluster.pass(15_000)
+
+    await updated.node.set(before, 'calls', 2)
+    await updated.node.unset(before, 'calls')
+    await cluster.pass(30_000)
+    expect([old, updated].map(({ node }) => node.get(before, 'calls'))).toEqual([1, 1])
+  })
 })
 
 describe('a device that becomes a shared switch', () => {
