@@ -96,7 +96,7 @@ describe('the election, with the members in any order', () => {
 test('a feed that is no longer ignored must become complete again before it wins', () => {
   const memberlist = new Memberlist({ peer: 'self' } as OwnFeed, systemClock, 1000)
   const member = memberlist.getOrAdd('a')
-  member.health.verdict = { status: 'alive' }
+  member.health.verdict = { status: 'alive', reason: 'heard', until: Infinity }
   memberlist.setDescription(member, { incarnation: 1 } as Description)
   expect(memberlist.electIncarnations()).toEqual([member])
 
