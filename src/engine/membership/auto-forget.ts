@@ -18,7 +18,7 @@ const maxHiddenPeers = 512
 export interface AutoForgetDependencies {
   readonly memberlist: Memberlist
   readonly knownServers: Pick<KnownServers, 'servers' | 'missingServers'>
-  readonly store: Pick<NodeStore, 'hiddenPeers' | 'persistHiddenPeers'>
+  readonly store: Pick<NodeStore, 'hiddenPeers'>
   readonly clock: Clock
 }
 
@@ -33,8 +33,8 @@ export class AutoForget {
     private readonly deps: AutoForgetDependencies,
     private readonly forgetAfterMs: number | undefined,
   ) {
-    if (forgetAfterMs !== undefined) deps.memberlist.hiddenPeers = new Set(deps.store.hiddenPeers)
-    else if (deps.store.hiddenPeers.length > 0) deps.store.persistHiddenPeers([])
+    if (forgetAfterMs === undefined) deps.store.hiddenPeers.save([])
+    deps.memberlist.hiddenPeers = new Set(deps.store.hiddenPeers.value)
   }
 
   /**
@@ -55,7 +55,7 @@ export class AutoForget {
     const reported = [...listed, ...knownServers.missingServers()]
 
     memberlist.hiddenPeers = new Set([...stillHidden, ...overdue].slice(-maxHiddenPeers))
-    store.persistHiddenPeers([...memberlist.hiddenPeers])
+    store.hiddenPeers.save([...memberlist.hiddenPeers])
     return reported.filter(({ peer }) => overdue.includes(peer))
   }
 
