@@ -9,10 +9,10 @@ import { logFailure } from './browser.ts'
 import { EventStream } from './event-stream.ts'
 import { addRecentEvent, type FeedEvent } from './recent-events.ts'
 import {
-  findUnlistedEntities,
+  findUnlistedServers,
   isLiveMember,
-  listMissingServers,
   selectExpiredLamps,
+  type Servers,
 } from './absent-servers.ts'
 import type { LampStates, StateStore } from './state-store.ts'
 
@@ -49,9 +49,7 @@ const expiryPollIntervalMsPerValue = 0.3
  * shared values), which are in `StateStore`. The object is immutable, and is replaced on every
  * change.
  */
-export interface ClusterOverview {
-  readonly node?: NodeInfo
-  readonly members: readonly Member[]
+export interface ClusterOverview extends Servers {
   readonly hints: readonly Hint[]
   /** The events shown in the live feed, newest first. */
   readonly recentEvents: readonly FeedEvent[]
@@ -74,6 +72,7 @@ export interface ClusterOverview {
 export class DaemonConnection {
   overview: ClusterOverview = {
     members: [],
+    unlisted: [],
     hints: [],
     recentEvents: [],
     connection: 'connecting',
@@ -162,12 +161,12 @@ export class DaemonConnection {
     ])
     const polledAt = Date.now()
     const canWrite = headers.get('lampfield-access') !== 'read'
-    const servers = [...node.departedServers, ...listMissingServers(node, members), ...members]
-    for (const { entity, name } of servers) this.#recordName(entity, name)
+    const unlisted = findUnlistedServers(node, members)
+    for (const { entity, name } of [...unlisted, ...members]) this.#recordName(entity, name)
     // An open page can meet a node of release 3.0, after a downgrade or a failover.
     const { latestDevices }: Partial<NodeInfo> = node
     if (latestDevices) this.states.isSharedSwitch = createGlobMatcher(...latestDevices)
-    this.#updateOverview({ node, members, canWrite, lastSeenAt: Date.now() })
+    this.#updateOverview({ node, members, unlisted, canWrite, lastSeenAt: Date.now() })
 
     if (performance.now() - this.#lastFetchedAt.hints > hintsPollIntervalMs) {
       const { data: hints } = await fetchJson('listHints', { timeoutMs })
@@ -175,9 +174,8 @@ export class DaemonConnection {
       this.#lastFetchedAt.hints = performance.now()
     }
 
-    const unlistedEntities = findUnlistedEntities(node, members)
     const isUnlisted = (lamps: LampStates): boolean =>
-      unlistedEntities.has(lamps.values().next().value?.by)
+      unlisted.some(({ entity }) => entity === lamps.values().next().value?.by)
     const lastKnown = new Map([...this.states.lastKnown].filter(([, lamps]) => isUnlisted(lamps)))
     for (const member of members.filter((each) => !isLiveMember(each) && each.entries > 0)) {
       const lamps = await this.#loadLastKnownLamps(member, polledAt - member.heardAgoMs)
@@ -185,7 +183,7 @@ export class DaemonConnection {
     }
     this.states.updateLastKnownLamps(
       lastKnown,
-      selectExpiredLamps(recentlyRemovedLamps, node, members),
+      selectExpiredLamps(recentlyRemovedLamps, { node, members, unlisted }),
     )
     this.#updateOverview({})
     void this.#refreshExpiries()

@@ -5,7 +5,7 @@
 import type { JSX, RefObject } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 import { isPhone } from '../../pbx/states/device-name.ts'
-import { formatServers, listMissingServers, listStoppedServers } from './absent-servers.ts'
+import { formatServers } from './absent-servers.ts'
 import {
   groupTiles,
   headingHeight,
@@ -106,14 +106,13 @@ export function LampPanel({
 
 /** Names the absent servers that have no grey lamps either, as after a restart of the node. */
 function MissingLamps({
-  live: { node, members, states },
+  live: { unlisted, states },
   noun,
 }: Pick<LampPanelProps, 'live'> & { readonly noun: string }): JSX.Element | null {
-  const servers = [...listMissingServers(node, members), ...listStoppedServers(node, members)]
-  if (servers.length === 0) return null
+  if (unlisted.length === 0) return null
 
   const { lastKnownEntities } = states
-  const names = servers
+  const names = unlisted
     .filter(({ entity }) => !lastKnownEntities.has(entity))
     .map(({ name }) => name)
   if (names.length === 0) return null

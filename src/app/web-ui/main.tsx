@@ -5,12 +5,7 @@
 /*! This page contains Preact (MIT License, Copyright (c) 2015-present Jason Miller). */
 import { render, type JSX } from 'preact'
 import { useMemo, useState } from 'preact/hooks'
-import {
-  describeLateFollowers,
-  listMissingServers,
-  listStoppedServers,
-  type ServerRef,
-} from './absent-servers.ts'
+import { describeLateFollowers, type ServerRef } from './absent-servers.ts'
 import { AgreementButton } from './agreement.tsx'
 import { Banners } from './banners.tsx'
 import { readLocalStorage, reloadWithoutCredentials, writeLocalStorage } from './browser.ts'
@@ -56,7 +51,7 @@ function App(): JSX.Element {
     )
   const notices = useNoticesState()
 
-  const { node, members, connection, canWrite } = live
+  const { node, connection, canWrite } = live
   document.title = node === undefined ? 'Lampfield' : `${node.name} · Lampfield`
 
   const search = useMemo(() => createSearchFilter(view.search), [view.search])
@@ -130,9 +125,7 @@ function App(): JSX.Element {
               ))}
             </Banners>
             <ServersCard
-              members={members}
-              missingServers={listMissingServers(node, members)}
-              stoppedServers={listStoppedServers(node, members)}
+              servers={live}
               canWrite={canWrite}
               onChoose={showServer}
               onForget={setServerToForget}
@@ -175,7 +168,7 @@ function App(): JSX.Element {
           />
         )}
         <p id="notice" role="status">
-          {notices.notice?.(describeLateFollowers(node, members))}
+          {notices.notice?.(describeLateFollowers(live))}
         </p>
       </div>
     </NoticesContext.Provider>

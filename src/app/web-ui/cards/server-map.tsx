@@ -5,7 +5,7 @@
 import type { JSX } from 'preact'
 import { maxServersOnMap } from '../../api/inspection/connections.ts'
 import type { Member } from '../../api/schemas.ts'
-import { isLiveMember, type ServerRef } from '../absent-servers.ts'
+import { isLiveMember, type Servers } from '../absent-servers.ts'
 import { abbreviateName } from '../format.ts'
 
 interface MapPoint {
@@ -19,20 +19,12 @@ interface MapPoint {
   readonly isNameAbove: boolean
 }
 
-export function ServerMap({
-  members,
-  missingServers,
-}: {
-  readonly members: readonly Member[]
-  readonly missingServers: readonly ServerRef[]
-}): JSX.Element | null {
-  const liveMembers = members.filter(isLiveMember)
+export function ServerMap({ servers }: { readonly servers: Servers }): JSX.Element | null {
+  const liveMembers = servers.members.filter(isLiveMember)
   const deadMembers = [
-    ...members.filter(({ status }) => status === 'dead'),
-    ...missingServers.map(
-      ({ entity, name }) => ({ name, peer: entity, status: 'dead', connections: [] }) as const,
-    ),
-  ]
+    ...servers.members,
+    ...servers.unlisted.map((server) => ({ ...server, peer: server.entity, connections: [] })),
+  ].filter(({ status }) => status === 'dead')
   if (
     liveMembers.length + deadMembers.length < 2 ||
     liveMembers.length > maxServersOnMap ||

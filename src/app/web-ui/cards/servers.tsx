@@ -4,7 +4,12 @@
  */
 import type { JSX } from 'preact'
 import type { Member } from '../../api/schemas.ts'
-import { isLiveMember, type ServerRef } from '../absent-servers.ts'
+import {
+  isLiveMember,
+  type ServerRef,
+  type Servers,
+  type UnlistedServer,
+} from '../absent-servers.ts'
 import { IsolatedText } from '../marks.tsx'
 import { formatCount, formatShortTime, formatDuration, formatStatus } from '../format.ts'
 import { ServerMap } from './server-map.tsx'
@@ -16,68 +21,43 @@ interface ServerActions {
   readonly onForget: (server: ServerRef) => void
 }
 
-interface ServersCardProps extends ServerActions {
-  readonly members: readonly Member[]
-  readonly missingServers: readonly ServerRef[]
-  readonly stoppedServers: readonly ServerRef[]
-}
-
 export function ServersCard({
-  members,
-  missingServers,
-  stoppedServers,
+  servers,
   ...actions
-}: ServersCardProps): JSX.Element {
-  const total = members.length + missingServers.length + stoppedServers.length
+}: ServerActions & { readonly servers: Servers }): JSX.Element {
+  const { members, unlisted } = servers
+  const total = members.length + unlisted.length
   return (
     <section class="card" id="servers">
       <h2>
         Servers{' '}
         {total > 0 && <small>{`${members.filter(isLiveMember).length} of ${total} alive`}</small>}
       </h2>
-      <ServerMap members={members} missingServers={missingServers} />
+      <ServerMap servers={servers} />
       <ul tabIndex={0} aria-label="Servers">
         {members.map((member) => (
           <ServerItem key={member.peer} member={member} {...actions} />
         ))}
-        {missingServers.map((server) => (
-          <UnlistedServerItem
-            key={server.entity + server.name}
-            server={server}
-            status="dead"
-            {...actions}
-          />
-        ))}
-        {stoppedServers.map((server) => (
-          <UnlistedServerItem
-            key={server.entity + server.name}
-            server={server}
-            status="left"
-            {...actions}
-          />
+        {unlisted.map((server) => (
+          <UnlistedServerItem key={server.entity + server.name} server={server} {...actions} />
         ))}
       </ul>
     </section>
   )
 }
 
-/** The row of a server that the node remembers, but no longer lists as a member. */
 const UnlistedServerItem = ({
   server,
-  status,
   canWrite,
   onForget,
-}: ServerActions & {
-  readonly server: ServerRef
-  readonly status: 'dead' | 'left'
-}): JSX.Element => (
-  <li data-status={status} title={server.entity}>
+}: ServerActions & { readonly server: UnlistedServer }): JSX.Element => (
+  <li data-status={server.status} title={server.entity}>
     <b>
       <IsolatedText>{server.name}</IsolatedText>
     </b>{' '}
-    <span>{status === 'dead' ? 'missing' : 'left'}</span>
+    <span>{server.status === 'dead' ? 'missing' : 'left'}</span>
     <small>
-      {status === 'dead' ? 'not seen since this node started' : 'its node was stopped'}
+      {server.status === 'dead' ? 'not seen since this node started' : 'its node was stopped'}
       {canWrite && <ForgetButton server={server} onForget={onForget} />}
     </small>
   </li>
