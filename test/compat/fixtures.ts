@@ -35,6 +35,8 @@ export const fixtures = [
   { since: '2.0', data: '2.0', bridge: '1.6' },
   // The store has hashes of its cluster keys.
   { since: '3.0', data: '3.0', bridge: '1.6' },
+  // The record `ports` is no longer written.
+  { since: '5.0', data: '5.0', bridge: '1.6' },
 ] as const
 
 /** The releases that have a `bridge-*` folder. */

@@ -5,7 +5,7 @@
  *
  * If you have changed a format on purpose:
  *
- * 1. Run `FIXTURE=3.0 npm test -- compat/formats`, with the number of the coming release. That
+ * 1. Run `FIXTURE=5.0 npm test -- compat/formats`, with the number of the coming release. That
  *    writes today's files into this folder. Keep the folders whose format is new.
  * 2. Add a row to the table in `fixtures.ts`.
  * 3. Add a new data directory to the tests in `earlier-releases.test.ts`.

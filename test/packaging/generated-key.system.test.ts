@@ -137,6 +137,9 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       for (const machine of [first, second]) {
         await machine.install(await buildDebianPackageOf(revisions['3.0']))
       }
+      for (const machine of [first, second]) {
+        await machine.install(await buildDebianPackageOf(revisions['4.0']))
+      }
       await first.install(await currentPackage())
       await expectAgreement(first, second)
       await first.reboot()

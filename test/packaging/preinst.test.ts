@@ -9,14 +9,14 @@ const runPreinst = (...args: string[]) =>
   spawnSync('sh', [join(root, 'src/packaging/preinst'), ...args], { encoding: 'utf8' })
 
 describe.runIf(process.platform === 'linux' && hasPrerequisites('dpkg'))('the package', () => {
-  test('refuses to replace 2.0, and names the release to install first', () => {
-    expect(runPreinst('upgrade', '2.0.0')).toMatchObject({
+  test('refuses to replace 3.0, and names the release to install first', () => {
+    expect(runPreinst('upgrade', '3.0.0')).toMatchObject({
       status: 1,
-      stderr: expect.stringContaining('Install release 3.0 first'),
+      stderr: expect.stringContaining('Install release 4.0 first'),
     })
   })
 
-  test.for([['install'], ['upgrade', '3.0.0']])('accepts %s %s', (args) => {
+  test.for([['install'], ['upgrade', '4.0.0']])('accepts %s %s', (args) => {
     expect(runPreinst(...args)).toMatchObject({ status: 0, stderr: '' })
   })
 })

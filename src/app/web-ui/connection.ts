@@ -163,9 +163,7 @@ export class DaemonConnection {
     const canWrite = headers.get('lampfield-access') !== 'read'
     const unlisted = findUnlistedServers(node, members)
     for (const { entity, name } of [...unlisted, ...members]) this.#recordName(entity, name)
-    // An open page can meet a node of release 3.0, after a downgrade or a failover.
-    const { latestDevices }: Partial<NodeInfo> = node
-    if (latestDevices) this.states.isSharedSwitch = createGlobMatcher(...latestDevices)
+    this.states.isSharedSwitch = createGlobMatcher(...node.latestDevices)
     this.#updateOverview({ node, members, unlisted, canWrite, lastSeenAt: Date.now() })
 
     if (performance.now() - this.#lastFetchedAt.hints > hintsPollIntervalMs) {

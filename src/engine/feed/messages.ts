@@ -121,7 +121,7 @@ export const SyncRequest = codec(
   struct({
     heartbeat: message,
     versions: list(versionVectorEntry),
-    /** Unused, and always empty. Release 3.0 needs the positions of the fields that follow. */
+    /** Unused, and always empty. Every release needs the positions of the fields that follow. */
     lasting: list(struct({ channel: text, digest: uint })),
     /** Whether the requester wants a compressed response. */
     deflate: flag,

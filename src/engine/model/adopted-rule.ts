@@ -8,10 +8,7 @@ import { reducerOf, type AnyChannel, type ChannelRole } from './channel.ts'
 export interface ChannelRule {
   /** The channel's `rule` option, or else the name of its reducer. It must be equal on all nodes. */
   readonly rule: string
-  /**
-   * The name of a built-in reducer, or `custom` for any other. Absent for the channels of a profile,
-   * and up to release 3.0.
-   */
+  /** The name of a built-in reducer, or `custom` for any other. Absent for a profile's channels. */
   readonly reducer?: string
   /** Whether all keys are lasting, or none. Absent if that depends on the key, and like `reducer`. */
   readonly lasting?: boolean

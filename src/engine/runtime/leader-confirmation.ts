@@ -13,7 +13,7 @@ import { sleep } from '../basics/clock.ts'
 import type { InspectedNode } from '../inspection/inspected.ts'
 import { canBeAsked } from '../inspection/members.ts'
 import { candidacyOf, publishes } from '../membership/election/leader.ts'
-import { isDescribed, isRestarting, type Member } from '../membership/member.ts'
+import { isDescribed, type Member } from '../membership/member.ts'
 import { feedLengthIn } from '../replication/sync/client.ts'
 
 /** How often a new leader looks whether the other servers have confirmed it. */
@@ -21,9 +21,6 @@ const pollIntervalMs = 20
 
 /** How long a new candidate waits for the candidacy of a server that it cannot ask directly. */
 const relayDelayMs = 500
-
-/** How long a task of release 3.0 may clean up. That release says goodbye without waiting for it. */
-const cleanUpAfterGoodbyeMs = 3000
 
 export class LeaderConfirmation {
   readonly #startedAt: number
@@ -51,8 +48,7 @@ export class LeaderConfirmation {
       const awaited = others.filter((member) => this.#isAwaited(member))
       // A former leader, such as one that has become a standby, may still be ending its task.
       const isRunningElsewhere = others.some((each) => candidacyOf(each, this.channel)?.isRunning)
-      const mayBeCleaningUp = memberlist.others().some((member) => this.#mayBeCleaningUp(member))
-      if (awaited.length === 0 && !isRunningElsewhere && !mayBeCleaningUp) return
+      if (awaited.length === 0 && !isRunningElsewhere) return
 
       for (const member of awaited) {
         if (!member.isConnected || this.#pendingRequests.has(member)) continue
@@ -73,18 +69,6 @@ export class LeaderConfirmation {
       ? this.#startedAt + detector.timeoutsOf(member.health).deadAfterMs
       : this.stoodAt + relayDelayMs
     return settings.clock.now() < deadline
-  }
-
-  /** Whether the member is a publisher of release 3.0 that has just said goodbye. */
-  #mayBeCleaningUp(member: Member): boolean {
-    if (!isDescribed(member) || member.description.candidacies !== undefined) return false
-
-    const hasSaidGoodbye = member.status === 'left' || isRestarting(member)
-    // Later goodbyes do not extend the wait, or a series of short-lived nodes would block the task.
-    const deadline = Math.min(member.health.lastSeenAt, this.#startedAt) + cleanUpAfterGoodbyeMs
-    return (
-      hasSaidGoodbye && publishes(member, this.channel) && this.node.settings.clock.now() < deadline
-    )
   }
 
   async #requestConfirmation(member: Member): Promise<void> {

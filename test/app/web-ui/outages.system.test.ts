@@ -42,17 +42,6 @@ describe.runIf(hasPrerequisites('chromium'))('the web UI during an outage', () =
     }
   })
 
-  test('keeps working if its node returns with release 3.0', async () => {
-    await using pbx1 = await NodeWithApi.start('pbx1', [], {}, options)
-    const page = await openPage(pbx1.loginUrl)
-    await page.getByText('pbx1 · cluster').waitFor()
-
-    const { latestDevices, ...node } = await pbx1.client.request('getNode')
-    await page.route('**/node', (route) => route.fulfill({ json: { ...node, version: '3.0.0' } }))
-
-    await page.getByText('· 3.0.0').waitFor({ timeout: 20_000 })
-  })
-
   test('says which servers follow a change only later', async (t) => {
     await using pbx1 = await NodeWithApi.start('pbx1', [], {}, options)
     const pbx2 = await NodeProcess.start(t, { name: 'pbx2', peers: pbx1.node.addresses() })

@@ -1,7 +1,7 @@
 import { describe, expect, test, vi } from 'vitest'
 import { VirtualServer } from '../../../src/testing/virtual-cluster.ts'
 import { atFullLevel, roundsAtLevel } from '../../support/level.ts'
-import { libraryOf } from '../../support/releases.ts'
+import { lastRelease, libraryOf } from '../../support/releases.ts'
 import { seedsAtLevel } from '../../support/seed.ts'
 import { expectDropWithLittleTraffic } from '../../support/silent-server.ts'
 import { FaithfulCluster } from '../../support/virtual-cluster.ts'
@@ -18,7 +18,7 @@ describe('two servers on a LAN', () => {
     expect(spies.map(({ mock }) => mock.calls.length).sort((a, b) => a - b)).toEqual([5, 50])
   })
 
-  test.for(['current', '3.0'] as const)(
+  test.for(['current', lastRelease] as const)(
     'drop each other within 3 s of a partition, if one runs the %s release',
     async (release) => {
       for (const seed of seedsAtLevel({ gate: 5, full: 50 })) {

@@ -6,7 +6,7 @@ import type { DeviceState } from '../../../src/pbx/states/device-state.ts'
 import { VirtualServer } from '../../../src/testing/virtual-cluster.ts'
 import { fullTest } from '../../support/full-level.ts'
 import { atFullLevel, roundsAtLevel } from '../../support/level.ts'
-import { libraryOf } from '../../support/releases.ts'
+import { lastRelease, libraryOf } from '../../support/releases.ts'
 import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
 import { waitUntil } from '../../support/virtual-wait.ts'
 
@@ -42,7 +42,7 @@ async function startServer(
 ) {
   const defaults = { entityId: entityIdOf(cluster.servers.length + 1) }
   const server = new VirtualServer(cluster, name, { ...defaults, ...options })
-  if (isEarlierRelease) server.release = await libraryOf('3.0')
+  if (isEarlierRelease) server.release = await libraryOf(lastRelease)
   cluster.servers.push(server)
   await server.start()
   await cluster.pass(1 + 1000 * cluster.random())
@@ -172,7 +172,7 @@ describe.for([
   ['no server', []],
   ['the branch', ['branch']],
   ['the pair', ['active', 'standby']],
-] as const)('with release 3.0 on %s, no lamp of a pair changes', ([, earlier]) => {
+] as const)('with the last release on %s, no lamp of a pair changes', ([, earlier]) => {
   test.for(seeds)('in a planned restart (seed %i)', async (seed) => {
     const cluster = createCluster(seed)
     const { standby, active, branch } = await startPairAndBranch(cluster, earlier)

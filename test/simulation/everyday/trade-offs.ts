@@ -12,11 +12,4 @@ interface TradeOff {
   readonly reason: string
 }
 
-export const tradeOffs: readonly TradeOff[] = [
-  {
-    cases: /^leader-cut-off lan idle/,
-    measure: 'bytes',
-    maxValue: 20_000,
-    reason: 'Each change of a candidacy publishes a description, which adds 4 kB to a takeover.',
-  },
-]
+export const tradeOffs: readonly TradeOff[] = []

@@ -1,13 +1,13 @@
 /**
  * Generates random histories of servers that call `lead`. Their tasks are drained and fail, while
- * servers stop, crash, freeze, are cut off, and change between this release and 3.0. Run them with
- * `npm run simulate -- --leaders`.
+ * servers stop, crash, freeze, are cut off, and change between this release and the last. Run them
+ * with `npm run simulate -- --leaders`.
  */
 import { createNode, defineChannel, isFiniteNumber } from 'lampfield'
 import type { VirtualServer } from 'lampfield/testing'
 import { onAbort } from '../../../src/engine/basics/abort.ts'
 import { sleep } from '../../../src/engine/basics/clock.ts'
-import { libraryOf } from '../../support/releases.ts'
+import { lastRelease, libraryOf } from '../../support/releases.ts'
 import { TaskOracle, type TaskRun } from '../oracle/leaders.ts'
 import { RandomHistory } from './random-history.ts'
 import type { HistoryOptions } from './settings.ts'
@@ -81,9 +81,8 @@ class LeaderHistory extends RandomHistory {
 
   async #start(server: VirtualServer): Promise<void> {
     const runsOld = this.chance(this.#oldShare)
-    // Release 3.0 need not read today's store.
-    if (runsOld || this.chance(0.3)) server.disk.clear()
-    server.release = runsOld ? await libraryOf('3.0') : createNode
+    if (this.chance(0.3)) server.disk.clear()
+    server.release = runsOld ? await libraryOf(lastRelease) : createNode
     server.clockOffsetMs = this.pick([0, 0, 0, -180_000, 2000])
     this.log('== start', server.name, { runsOld, clockOffsetMs: server.clockOffsetMs })
 
@@ -110,7 +109,7 @@ class LeaderHistory extends RandomHistory {
   async #work(server: VirtualServer, call: Call, leading: AbortSignal): Promise<never> {
     const { node, name } = server
     const wasSeparated = this.#cutOff.has(server) || this.#paused === server
-    const run: TaskRun = { server, leading, isOld: isOld(server), wasSeparated }
+    const run: TaskRun = { server, leading, wasSeparated }
     this.log('== the task starts on', name)
     this.#oracle.onStart(run)
 
@@ -118,7 +117,7 @@ class LeaderHistory extends RandomHistory {
       call.fail = resolve
       onAbort(leading, resolve)
     })
-    if (leading.aborted && !run.isOld) await sleep(this.clock, this.pick([0, 50, 2000]))
+    if (leading.aborted) await sleep(this.clock, this.pick([0, 50, 2000]))
     this.log('== the task ends on', name)
     this.#oracle.onEnd(run)
 
@@ -179,7 +178,7 @@ class LeaderHistory extends RandomHistory {
     for (const run of this.#oracle.runs) run.wasSeparated = true
     this.hub.heal()
     this.#cutOff = new Set()
-    if (isLong && this.#oldShare === 0 && this.chance(0.5)) await this.#expectNoInterruption()
+    if (isLong && this.chance(0.5)) await this.#expectNoInterruption()
   }
 
   async #pause(): Promise<void> {
@@ -219,13 +218,8 @@ class LeaderHistory extends RandomHistory {
     return sides.values().find((side) => 2 * side.length > this.#serverCount) ?? []
   }
 
-  /** The servers that may run the task. Release 3.0 leads if it is the oldest, and only then. */
   #findEligible(): VirtualServer[] {
-    const majority = this.#findMajority()
-    const [oldest] = majority.toSorted(compareByAge)
-    const eligible =
-      oldest !== undefined && isOld(oldest) ? [oldest] : majority.filter((each) => !isOld(each))
-    return eligible.filter((server) => this.#calls.has(server))
+    return this.#findMajority().filter((server) => this.#calls.has(server))
   }
 
   /** Waits until exactly one task has run without interruption for a while, or none if none may. */
@@ -259,7 +253,7 @@ class LeaderHistory extends RandomHistory {
 
   /** Ends the task in a calm cluster. Its successor must start at once, and have its last write. */
   async #expectQuickHandoff(): Promise<void> {
-    if (this.#hasWanLink || this.#oldShare > 0) return
+    if (this.#hasWanLink) return
     for (const server of this.#down) await this.#start(server)
     await this.#expectOneTask()
     await this.settle(takeoverTimeoutMs)
@@ -289,19 +283,12 @@ class LeaderHistory extends RandomHistory {
   async #expectSameLeader(): Promise<void> {
     await this.settle(takeoverTimeoutMs)
     const runner = this.#oracle.activeRuns[0]?.server.name
-    for (const { name, node } of this.servers.filter((server) => !isOld(server))) {
+    for (const { name, node } of this.servers) {
       const leader = node.leader(jobs, { servers: this.#serverCount })?.name
       if (leader !== runner) this.fail(14, `${name} names ${leader}, but ${runner} runs the task`)
     }
   }
 }
 
-const isOld = ({ release }: VirtualServer): boolean => release !== createNode
-
 const namesOf = (servers: readonly VirtualServer[]): string =>
   servers.map(({ name }) => name).join()
-
-function compareByAge(a: VirtualServer, b: VirtualServer): number {
-  const difference = a.node.members()[0]!.incarnation - b.node.members()[0]!.incarnation
-  return difference || (a.node.peer < b.node.peer ? -1 : 1)
-}

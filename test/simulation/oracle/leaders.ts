@@ -5,8 +5,6 @@ import type { RandomHistory } from '../generators/random-history.ts'
 export interface TaskRun {
   readonly server: VirtualServer
   readonly leading: AbortSignal
-  /** Whether the server runs release 3.0, which neither waits for an aborted task nor is waited for. */
-  readonly isOld: boolean
   /** Set once a fault has separated the server from another, which may then declare it dead. */
   wasSeparated: boolean
 }
@@ -34,9 +32,8 @@ export class TaskOracle {
 
   onStart(run: TaskRun): void {
     for (const other of this.#runs) {
-      const mayBeEnding = other.wasSeparated || other.isOld || run.isOld
       const isExcused =
-        this.areSeparated(run.server, other.server) || (other.leading.aborted && mayBeEnding)
+        this.areSeparated(run.server, other.server) || (other.leading.aborted && other.wasSeparated)
       if (isExcused) continue
 
       this.#problem ??= `${run.server.name} starts the task at ${this.history.now.toFixed(1)} ms, while ${other.server.name} runs it`

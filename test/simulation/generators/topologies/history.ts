@@ -202,10 +202,8 @@ class TopologyHistory extends RandomHistory {
       return { invariant: 14, problem: `the leaders are ${[...names].map(String).join()}` }
     }
 
-    // A standby may be inactive, and a node of release 3.0 leads if it is the oldest.
-    const mustRun =
-      upToDateHosts.length === running.length &&
-      running.some(({ isCandidate, partner }) => isCandidate && partner === undefined)
+    // A standby may be inactive.
+    const mustRun = running.some(({ isCandidate, partner }) => isCandidate && partner === undefined)
     const leaders = running.filter(({ name, isCandidate }) => names.has(name) && isCandidate)
     const workers = running.filter(({ runsTask }) => runsTask)
     const isRight = namesOf(workers).join() === namesOf(leaders).join()
