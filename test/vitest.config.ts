@@ -143,7 +143,10 @@ const config: ViteUserConfig = defineConfig({
           name: 'system',
           include: [system],
           exclude: fullLevelOnly,
-          globalSetup: join(import.meta.dirname, 'support/build-web-ui.ts'),
+          globalSetup: [
+            join(import.meta.dirname, 'support/build-web-ui.ts'),
+            join(import.meta.dirname, 'support/unpack-systems.ts'),
+          ],
           sequence: { groupOrder: 2 },
           hookTimeout: 1_200_000,
           // The gate's small tests mostly wait. At their full size, three would starve each other.

@@ -11,7 +11,8 @@ import { version } from '../../src/engine/basics/version.ts'
 import { Lan } from '../support/lan.ts'
 import { hasPrerequisites, makeTempDirectory } from '../support/machine.ts'
 import { example, root } from '../support/manual-pages.ts'
-import { DebianSystem, debianRoot } from '../support/pbx/debian.ts'
+import { debianWithBuildTools } from '../support/pbx/debian-roots.ts'
+import { DebianSystem } from '../support/pbx/debian.ts'
 
 const directory = makeTempDirectory()
 const timeout = 1_800_000
@@ -36,7 +37,7 @@ async function commitCopy(checkout: string): Promise<void> {
 describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('npm run deb', () => {
   test("builds a working package with Debian 12's own Node.js and npm", { timeout }, async (t) => {
     const debian = join(directory, 'debian')
-    const freshRoot = await debianRoot('bookworm', ['git', 'nodejs', 'npm'])
+    const freshRoot = await debianWithBuildTools()
     await shell('cp --archive "$1" "$2"', freshRoot, debian)
     const checkout = join(debian, 'srv/lampfield')
     await commitCopy(checkout)

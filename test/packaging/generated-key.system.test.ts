@@ -8,7 +8,8 @@ import { buildDebianPackage, buildDebianPackageOf } from '../support/bundle.ts'
 import { createHosts } from '../support/lan.ts'
 import { hasPrerequisites, makeTempDirectory } from '../support/machine.ts'
 import { root } from '../support/manual-pages.ts'
-import { DebianSystem, debianRoot } from '../support/pbx/debian.ts'
+import { debianRoot } from '../support/pbx/debian-roots.ts'
+import { DebianSystem } from '../support/pbx/debian.ts'
 import { revisions } from '../support/releases.ts'
 
 const directory = makeTempDirectory()

@@ -1,6 +1,6 @@
 import { describe, expect, test, vi } from 'vitest'
 import { hasPrerequisites, makeTempDirectory } from '../support/machine.ts'
-import { debianWithAsterisk } from '../support/pbx/debian.ts'
+import { debianWithAsterisk } from '../support/pbx/debian-roots.ts'
 
 const emptyMirror = `file://${makeTempDirectory()}`
 

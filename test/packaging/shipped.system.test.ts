@@ -23,7 +23,7 @@ import { Lan } from '../support/lan.ts'
 import { isFullLevel } from '../support/level.ts'
 import { hasPrerequisites, makeTempDirectory } from '../support/machine.ts'
 import { read, root } from '../support/manual-pages.ts'
-import { debianRoot } from '../support/pbx/debian.ts'
+import { debianRoot } from '../support/pbx/debian-roots.ts'
 import { bareEnv } from '../support/home.ts'
 
 const directory = makeTempDirectory()

@@ -1,4 +1,5 @@
 /** Configuration and helpers for test servers that run plain Asterisk, without FreePBX. */
+import { asteriskSuite } from './debian-roots.ts'
 import type { PbxTemplate } from './server.ts'
 
 /**
@@ -23,7 +24,7 @@ const trunkNames = [
  * `ASTERISK_SUITE` to another Debian release to test another version of Asterisk.
  */
 export const plainAsterisk: PbxTemplate = {
-  suite: process.env['ASTERISK_SUITE'] ?? 'bullseye',
+  suite: asteriskSuite,
   files: {
     'pjsip.conf': `[udp]
 type = transport

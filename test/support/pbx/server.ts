@@ -12,7 +12,7 @@ import { promisify } from 'node:util'
 import { bundle, releasesDirectory } from '../bundle.ts'
 import { Lan, type Lifetime } from '../lan.ts'
 import { until } from '../wait.ts'
-import { debianWithAsterisk } from './debian.ts'
+import { debianWithAsterisk } from './debian-roots.ts'
 import { AmiClient } from './manager.ts'
 
 const execFileAsync = promisify(execFile)
