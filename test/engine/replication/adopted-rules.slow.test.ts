@@ -199,6 +199,27 @@ describe.for(['today', lastRelease])('beside publishers of %s', (release) => {
   })
 })
 
+describe('a reader with a store that loses power', () => {
+  const rooms = { channels: [defineChannel({ name: 'rooms', value: isFiniteNumber })] }
+  const reads = { channel: defineReaderChannel('rooms'), publish: false }
+
+  test.for([
+    ['no alarm in an application', rooms, { channels: ['shared_db', reads] }, []],
+    ['an alarm on a PBX, if it is one', {}, { channels: ['device_state', reads] }, ['server-dead']],
+    ['an alarm on a PBX, if it is a wallboard', {}, readOnly, ['server-dead']],
+  ] as const)('leaves %s', async ([, options, readerOptions, expected]) => {
+    const site = new Site('today')
+    const server = await site.start(options)
+    const reader = await site.start(readerOptions)
+    await site.pass(5000)
+
+    reader.kill({ power: true })
+    await site.pass(70_000)
+    const kinds = server.node.conditions().map(({ kind }) => kind)
+    expect(kinds.filter((kind) => kind === 'server-dead')).toEqual(expected)
+  })
+})
+
 describe('a program without latestDevices that writes a switch', () => {
   async function startSite() {
     const site = new Site('today')
