@@ -125,7 +125,8 @@ export interface SettledOptions extends WaitOptions {
   /**
    * The most processes that ever run at once, as for `leader`. A majority of that number, including
    * this node, must confirm the writes. A process counts if it is connected directly, and publishes
-   * one of the channels that this node publishes. Default: no majority is required.
+   * one of the channels that this node publishes. If `signal` is the one that `lead` has passed to a
+   * task, only the publishers of that task's channel count. Default: no majority is required.
    */
   readonly servers?: number | undefined
 }

@@ -51,6 +51,11 @@ export class Leadership {
     return [...this.#candidacies.values()].flatMap(({ description }) => description ?? [])
   }
 
+  /** Returns the channel of the running task that has this signal. */
+  channelLedWith(signal: AbortSignal): string | undefined {
+    return this.#calls.keys().find((call) => call.isRunningWith(signal))?.channel
+  }
+
   async lead<Result>(
     request: LeadRequest<Result>,
     signal: AbortSignal | undefined,

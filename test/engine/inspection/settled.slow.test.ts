@@ -236,6 +236,29 @@ describe('settled with a number of servers', () => {
     expect(await outcomeOf(writer, 3)).toBe('no-majority')
   })
 
+  test.for([
+    ['a server that publishes only another channel', 'server4', 'rejected'],
+    ['another publisher of its channel', 'server2', 'confirmed'],
+  ] as const)('in a task that is cut off with %s (%s), is %s', async ([, companion, expected]) => {
+    const [cluster, a] = await startVirtualCluster(3, { channels: ['shared_db', 'mwi'] })
+    await cluster.add(1, options)
+    await cluster.pass(5000)
+
+    let outcome: string | undefined
+    void a.node.lead('mwi', { servers: 3 }, async (signal) => {
+      cluster.hub.partition([a.name, companion])
+      await a.node.set('shared_db', 'jobs/done', '1')
+      outcome = await a.node.settled({ servers: 3, signal }).then(
+        () => 'confirmed',
+        () => 'rejected',
+      )
+    })
+    await cluster.pass(5000)
+
+    expect(outcome).toBe(expected)
+    expect(await outcomeOf(a, 3)).toBe('confirmed')
+  })
+
   test('waits through an outage that is too short to lose the majority', async () => {
     const [cluster, a, b] = await startVirtualCluster(2, options)
     await cluster.pass(5000)

@@ -29,9 +29,14 @@ export class MajorityConfirmation {
 
   /**
    * Resolves once a majority of `serverCount` servers have this node's committed writes. Rejects with
-   * `no-majority` once they cannot get them.
+   * `no-majority` once they cannot get them. For a task of `lead`, only the publishers of
+   * `ledChannel` count, because one of them runs the task next.
    */
-  async wait(serverCount: number, signal: AbortSignal): Promise<void> {
+  async wait(
+    serverCount: number,
+    ledChannel: string | undefined,
+    signal: AbortSignal,
+  ): Promise<void> {
     const { memberlist, settings, telemetry } = this.node
     const { clock } = settings
     const { length } = memberlist.self.feed
@@ -60,7 +65,7 @@ export class MajorityConfirmation {
       return confirmed.has(member) || (canBeAsked(this.node, member) && !isRefusing)
     }
     const isMajorityOf = (matches: (member: Member) => boolean): boolean =>
-      isMajority(this.#voters().filter(matches), serverCount)
+      isMajority(this.#voters(ledChannel).filter(matches), serverCount)
 
     if (!isMajorityOf(mayConfirm)) await waitForJoin(this.node, signal)
     while (!isMajorityOf((member) => confirmed.has(member))) {
@@ -73,7 +78,7 @@ export class MajorityConfirmation {
       }
 
       progress = new AbortController()
-      for (const member of this.#voters()) {
+      for (const member of this.#voters(ledChannel)) {
         if (!member.isConnected || confirmed.has(member) || pending.has(member)) continue
         telemetry.runInBackground('the confirmation of a write', ask(member))
       }
@@ -84,9 +89,10 @@ export class MajorityConfirmation {
   }
 
   /** A server counts only if it publishes one of this node's channels, so a reader has no vote. */
-  #voters(): DescribedMember[] {
+  #voters(ledChannel: string | undefined): DescribedMember[] {
     const { memberlist, settings } = this.node
-    const channels = [...settings.channels].flatMap(([name, { publish }]) => (publish ? name : []))
+    const published = [...settings.channels].flatMap(([name, { publish }]) => (publish ? name : []))
+    const channels = ledChannel === undefined ? published : [ledChannel]
     return memberlist
       .servers()
       .filter((member) => channels.some((channel) => publishes(member, channel)))
