@@ -19,7 +19,7 @@ export function isChannelListed(node: Node, channel: string): boolean {
   return !isAlwaysOpen || node.channels().some((view) => view.channel === channel && view.keys > 0)
 }
 
-export function channelHandlers({ node, history }: RouteDependencies) {
+export function channelHandlers({ node, history, daemon }: RouteDependencies) {
   return {
     // An empty `shared_db` is normally hidden, but list it if it still holds tombstones.
     // `lampfield join` looks for tombstones, to warn that the deletions would spread to the cluster
@@ -51,8 +51,11 @@ export function channelHandlers({ node, history }: RouteDependencies) {
       return entries.sort(compareKeys)
     },
 
-    explain: ({ params, query }) =>
-      explainWithNote(node, query.channel, resolveKey(node, query.channel, params['*'])),
+    explain({ params, query: { channel } }) {
+      const explanation = explainWithNote(node, channel, resolveKey(node, channel, params['*']))
+      const exclusion = daemon.explainExclusion?.(channel, explanation.key)
+      return { ...explanation, ...(exclusion !== undefined && { exclusion }) }
+    },
 
     getHistory({ params, query }) {
       const name = resolveKey(node, query.channel, params['*'])

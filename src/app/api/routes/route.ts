@@ -60,6 +60,8 @@ export interface DaemonContext {
   readonly counts?: () => Readonly<Record<string, number>>
   /** Returns the status of the bridge as plain data. Absent if the daemon has no bridge. */
   readonly asterisk?: (() => { readonly problems: readonly string[] }) | undefined
+  /** Says why the bridge does not pass on a device or mailbox, if it does not. */
+  readonly explainExclusion?: (channel: string, key: string) => string | undefined
 }
 
 export interface RouteDependencies {

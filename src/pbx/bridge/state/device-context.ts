@@ -10,6 +10,7 @@ import type { Link } from '../link/link.ts'
 import type { ClusterChannel } from '../reconciler/cluster-channel.ts'
 import type { AsteriskSettings } from '../settings.ts'
 import { slotKey, type DeviceSlot, type SentStates } from '../storage/sent-states.ts'
+import { findFilterExclusion, type Direction, type Exclusion } from './exclusions.ts'
 
 /**
  * The device state that stands for "no state". Asterisk cannot delete a state, so the node normally
@@ -37,25 +38,30 @@ export class DeviceFilter {
 
   /** Returns whether a device's states are published from Asterisk to the cluster. */
   allowsInbound(device: string): boolean {
-    return !this.#isLocal(device) && this.settings.devicesIn?.test(device) !== false
+    return this.exclusionOf(device, 'inbound') === undefined
   }
 
   /** Returns whether a device's states are sent from the cluster to Asterisk. */
   allowsOutbound(device: string): boolean {
-    const { mode, devicesOut } = this.settings
-    return mode === 'bridge' && !this.#isLocal(device) && devicesOut?.test(device) !== false
+    return this.exclusionOf(device, 'outbound') === undefined
   }
 
-  isOwnParkingSlot(device: string): boolean {
-    return this.settings.parkingSlots?.some((range) => isSlotInRange(device, range)) === true
+  /** Returns the range of this server's parking slots that includes a device. */
+  ownParkingRangeOf(device: string): string | undefined {
+    return this.settings.parkingSlots?.find((range) => isSlotInRange(device, range))
   }
 
-  #isLocal(device: string): boolean {
+  exclusionOf(device: string, direction: Direction): Exclusion | undefined {
     const { name, devicesLocal } = this.settings
     // Never replicate the devices that every Asterisk creates for itself: the `MWI:` device of each
     // mailbox, and the device for this node's SIP endpoint.
-    if (/^mwi:/i.test(device) || device === `PJSIP/${name}`) return true
-    return !this.isSharedSwitch(device) && devicesLocal?.test(device) === true
+    if (/^mwi:/i.test(device)) return { kind: 'mailbox-device' }
+    if (device === `PJSIP/${name}`) return { kind: 'own-endpoint' }
+
+    if (devicesLocal?.test(device) === true && !this.isSharedSwitch(device)) {
+      return { kind: 'local', setting: 'devices_local', value: devicesLocal }
+    }
+    return findFilterExclusion(this.settings, 'devices', direction, device)
   }
 }
 

@@ -15,6 +15,7 @@ import type { Spare } from '../reconciler/spare.ts'
 import type { Journal } from '../storage/journal.ts'
 import type { DeviceStates } from '../storage/saved-states.ts'
 import { noState, sendDeviceState, type DeviceContext } from './device-context.ts'
+import { findSpareExclusion, type Exclusion } from './exclusions.ts'
 import { DeviceOwnership } from './ownership.ts'
 
 /**
@@ -44,6 +45,8 @@ export class LocalDevices {
    * Asterisk to acknowledge a state of the same device.
    */
   readonly #reportedSinceSent = new Set<string>()
+  /** The devices that Asterisk has reported, and that the filter keeps from the cluster. */
+  readonly #filteredDevices = new Set<string>()
 
   constructor(private readonly options: LocalDevicesOptions) {
     const ownership = new DeviceOwnership(options)
@@ -59,6 +62,23 @@ export class LocalDevices {
 
   observedStateOf(device: string): DeviceState | undefined {
     return this.#ledger.get(device).observed
+  }
+
+  /** Whether Asterisk has reported a device, even if that report was not published. */
+  isReported(device: string): boolean {
+    return this.#filteredDevices.has(device) || this.observedStateOf(device) !== undefined
+  }
+
+  /** Returns why Asterisk's state of a device is not published. */
+  exclusionOf(device: string): Exclusion | undefined {
+    const { cluster, filter, spare } = this.options
+    const filterExclusion = filter.exclusionOf(device, 'inbound')
+    if (filterExclusion !== undefined) return filterExclusion
+
+    const isInCopy = featureLampPattern.test(device) || filter.isSharedSwitch(device)
+    const observed = this.observedStateOf(device)
+    if (!isInCopy || observed === undefined || observed === cluster.get(device)) return undefined
+    return findSpareExclusion(filter.settings, spare)
   }
 
   /** Returns the states that were copied from Asterisk, to be saved across a planned restart. */
@@ -88,6 +108,9 @@ export class LocalDevices {
     const owner = this.#ownership.ownerOf(device)
     const state = reportedStateOf(device, report)
     if (!filter.allowsInbound(device)) {
+      if (state === noState) this.#filteredDevices.delete(device)
+      else this.#filteredDevices.add(device)
+
       const isNeeded = owner !== 'asterisk' || Boolean(filter.settings.hintPrefix?.length)
       if (isNeeded && filter.allowsOutbound(device)) this.#recordObservedState(device, state)
       return logReport(log, device, report.value, { kind: 'ignored', rule: 'filtered' })
@@ -125,6 +148,7 @@ export class LocalDevices {
    * not persist the `Custom:` states that the node sends.
    */
   onAsteriskRestart(): void {
+    this.#filteredDevices.clear()
     for (const device of this.#ledger.keys()) {
       this.#ownership.unmarkProgramOwned(device)
       this.#ledger.update(device, { observed: undefined })
