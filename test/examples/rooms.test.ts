@@ -1,5 +1,5 @@
 /** Runs the guide's recipe for rooms in virtual time. `examples.system.test.ts` uses real processes. */
-import type { VirtualServer } from 'lampfield/testing'
+import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { startClusterWithShortcuts } from '../support/virtual-cluster.ts'
 import { channels, closeRoom, drainRooms, findOwner, hostRooms } from './fragments/room-owners.ts'
@@ -47,6 +47,26 @@ describe('the recipe for rooms', () => {
       for (const server of others) expect(await ownersOn(server)).toEqual(expected)
     },
   )
+
+  test('moves no room when a leader returns that has lost a near server before a far one', async () => {
+    const cluster = new VirtualCluster()
+    cluster.hub.line(['server3'])
+    const servers = await cluster.add(3, { channels, peers: ['server1', 'server2'] })
+    await cluster.pass(5000)
+    for (const { node, name } of servers) {
+      void hostRooms(node, name)
+      await cluster.pass(500)
+    }
+    const owners = await ownersOn(servers[1])
+
+    cluster.hub.partition(['server1'])
+    await cluster.pass(6000)
+    cluster.hub.heal()
+    await cluster.pass(8000)
+
+    const expected = owners.map((owner) => (owner === 'server1' ? expect.anything() : owner))
+    expect(await ownersOn(servers[1])).toEqual(expected)
+  })
 
   test('names no owner on a server that is cut off, and the new ones afterwards', async () => {
     const { cluster, leader, others } = await startRooms()

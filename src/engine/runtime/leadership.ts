@@ -26,6 +26,12 @@ const taskEndTimeoutMs = 3000
 /** How long a symptom must last to become a condition. A takeover or a replacement is quicker. */
 const conditionDelayMs = 10_000
 
+/**
+ * How often the calls check the election, in heartbeat intervals. No event marks the end of a silent
+ * member's vote, which may come only 0.15 intervals before a successor starts.
+ */
+const pollIntervalFactor = 0.1
+
 export interface LeadershipDependencies {
   readonly node: InspectedNode
   /** Aborted when the node no longer accepts writes. */
@@ -44,7 +50,8 @@ export class Leadership {
   readonly #waiters: Waiters
 
   constructor(private readonly deps: LeadershipDependencies) {
-    this.#waiters = new Waiters(deps.node.settings.clock)
+    const { clock, heartbeatMs } = deps.node.settings
+    this.#waiters = new Waiters(clock, undefined, pollIntervalFactor * heartbeatMs)
   }
 
   get candidacies(): DescribedCandidacy[] {
