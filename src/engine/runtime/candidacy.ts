@@ -1,7 +1,8 @@
 /** This node's candidacy for leading one channel. All calls of `Node.lead` for the channel share it. */
 import type { Clock } from '../basics/clock.ts'
 import type { DescribedCandidacy } from '../membership/description.ts'
-import { candidacyOf } from '../membership/election/leader.ts'
+import { candidacyOf, leaderOf } from '../membership/election/leader.ts'
+import type { Member } from '../membership/member.ts'
 import type { Memberlist } from '../membership/memberlist.ts'
 
 /**
@@ -25,6 +26,7 @@ export class Candidacy {
   readonly #calls = new Set<object>()
   #timestamps: Pick<DescribedCandidacy, 'since' | 'term'> | undefined
   #runningTaskCount = 0
+  #hasRunTask = false
   /** Set once a task has succeeded. If the candidacy ended then, the next server would run it too. */
   #isKept = false
   /** Aborted while the candidacy is ending, which lasts until all its tasks have ended. */
@@ -46,6 +48,17 @@ export class Candidacy {
     return this.#withdrawal.signal.aborted
   }
 
+  /** Returns the first of the other candidates, if this node has run a task whose writes it needs. */
+  findSuccessor(): Member | undefined {
+    if (!this.#hasRunTask) return undefined
+
+    const { memberlist } = this.deps
+    const candidates = memberlist
+      .servers()
+      .filter((member) => member !== memberlist.self && candidacyOf(member, this.channel))
+    return leaderOf(candidates, this.channel, 1, () => true)
+  }
+
   /** Makes this node a candidate, unless it is one. The returned signal tells the call to exit. */
   enter(call: object): AbortSignal {
     this.#calls.add(call)
@@ -55,8 +68,8 @@ export class Candidacy {
   }
 
   /**
-   * Begins a new term, and runs a task in it. Without a majority, any node that is cut off begins a
-   * term, so the term must not outrank that of the leader that the node has lost sight of.
+   * Begins a new term, and runs a task in it. If the call asks for no majority, the term is 0.
+   * Otherwise any node that was cut off would return with the latest term, and depose the leader.
    */
   async runTask<Result>(
     task: () => Result | Promise<Result>,
@@ -65,6 +78,7 @@ export class Candidacy {
     const term = hasMajority ? this.#nextTimestamp('term') : 0
     this.#timestamps = { ...this.#timestamps!, term }
     this.#runningTaskCount += 1
+    this.#hasRunTask = true
     this.deps.publish()
     try {
       return await task()

@@ -14,6 +14,7 @@ import {
 } from '../basics/waiting.ts'
 import type { InspectedNode } from '../inspection/inspected.ts'
 import type { DescribedCandidacy } from '../membership/description.ts'
+import type { Member } from '../membership/member.ts'
 import { Candidacy } from './candidacy.ts'
 import { LeaderTask, type LeadRequest } from './leader-task.ts'
 
@@ -61,6 +62,11 @@ export class Leadership {
   /** Returns the channel of the running task that has this signal. */
   channelLedWith(signal: AbortSignal): string | undefined {
     return this.#calls.keys().find((call) => call.isRunningWith(signal))?.channel
+  }
+
+  /** Returns the servers that run this node's tasks next. */
+  findSuccessors(): Member[] {
+    return [...this.#candidacies.values()].flatMap((candidacy) => candidacy.findSuccessor() ?? [])
   }
 
   async lead<Result>(
