@@ -21,7 +21,11 @@ export async function serve(node: Node, handleRequest: RequestListener): Promise
   function stop(): void {
     // Close the web server first, because its requests need the node.
     server.close().closeAllConnections()
-    void node.stop({ handOverMs: 3000 })
+    // With `peers` and no data directory, this rejects if no other copy has the last writes.
+    node.stop({ handOverMs: 3000 }).catch((error: Error) => {
+      console.error(error.message)
+      process.exitCode = 1
+    })
   }
   if (signal.aborted) stop()
   else signal.addEventListener('abort', stop)

@@ -59,8 +59,9 @@ export interface StopOptions {
    * How many milliseconds `stop` may wait for every connected node to receive all lasting values
    * (which outlive their writer) that this node stores. Allow a few seconds if no node has a
    * persistent data directory, as in a rolling update of containers. With `0`, the node does not
-   * even wait for its own writes to be acknowledged. The option also replaces the 3 seconds for
-   * which `stop` first waits for the tasks of `lead`.
+   * even wait for its own writes to be acknowledged, and does not report that they are not. The
+   * limit is never extended. It also replaces the 3 seconds for which `stop` first waits for the
+   * tasks of `lead`.
    */
   readonly handOverMs?: number | undefined
 }

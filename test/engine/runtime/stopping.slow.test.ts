@@ -51,7 +51,7 @@ describe('a script that writes 6 MB without drain', () => {
     },
   )
 
-  test('is seen to leave, and delivers all values or warns', async () => {
+  test('is seen to leave, and delivers all values', async () => {
     const { server, script, warnings } = await startPair()
     await write(script, 2000)
     await script.stop()
@@ -59,9 +59,8 @@ describe('a script that writes 6 MB without drain', () => {
     const statusOfScript = (): string | undefined => server.members()[1]?.status
     await server.until(() => !['alive', 'suspect'].includes(statusOfScript() ?? ''))
     expect(statusOfScript()).not.toBe('dead')
-    // Accept a warning instead of the values, because on an overloaded machine the transfer can
-    // take longer than the 5 s that a stop waits.
-    await server.until(() => server.snapshot(db).size === 2000 || warnings.length > 0)
+    expect(warnings).toEqual([])
+    await server.until(() => server.snapshot(db).size === 2000)
   })
 })
 
