@@ -74,6 +74,23 @@ describe('a channel that becomes lasting', () => {
     await finishUpdate({ calls: 2, rooms: 1 })
   })
 
+  test('keeps the persistent values of an updated writer on the old servers', async () => {
+    const persistent = defineChannel({ name: 'limits', value: isFiniteNumber, persistent: true })
+    const cluster = new FaithfulCluster({ seed: 1 })
+    const [writer, old] = await addServers(cluster, 2, { channels: [persistent] })
+    await writer.node.set(persistent, 'calls', 1)
+    await writer.node.set(persistent, 'rooms', 1, { ttlMs: 60_000 })
+    await cluster.pass(5000)
+
+    await writer.stop()
+    await writer.start({ channels: [after] })
+    await cluster.pass(20_000)
+    expect(valuesOn(old)).toEqual({ calls: 1, rooms: 1 })
+
+    await cluster.pass(60_000)
+    expect(valuesOn(writer)).toEqual({ calls: 1 })
+  })
+
   test('keeps the values of other servers after the update is rolled back', async () => {
     const { cluster, old, updated } = await startUpdate()
     await updated.stop()
