@@ -23,7 +23,7 @@ export function electionSymptomOf(
     return {
       kind: 'no-leader',
       subject: channel,
-      message: `Nobody leads ${channel} here: this server has not received the writes of the others yet.`,
+      message: `Nobody leads ${channel} here: the other servers are not responding, or their writes have not arrived yet.`,
       remedy: 'Check the network to the other servers.',
     }
   }
