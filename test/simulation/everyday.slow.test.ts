@@ -7,12 +7,14 @@ import { cases, compareReleases, tableHeading, formatRow } from './everyday/comp
 const smallCases = cases.filter(({ name }) => !name.includes('mesh'))
 /** The ten-site meshes are the slowest networks, so each scenario runs on a mesh only once. */
 const meshCases = cases.filter(({ name }) => name.endsWith('mesh-80ms idle peer-off'))
-/** This case ends while the feed of the last restarted server is still arriving. */
-const busyRestart = cases.filter(({ name }) => name === 'rolling-restart mesh-80ms busy peer-off')
+/** In these cases, the feed of a restarted server competes with the syncs of nine busy sites. */
+const busyRestarts = cases.filter(({ name }) =>
+  /^rolling-restart mesh-.* busy peer-off$/.test(name),
+)
 
 // The gate takes every seventh case, a stride that meets each scenario, network, load and absence.
 const sampledCases = isFullLevel
-  ? [...smallCases, ...meshCases, ...busyRestart]
+  ? [...smallCases, ...meshCases, ...busyRestarts]
   : smallCases.filter((_, index) => index % 7 === 0)
 
 describe('the everyday comparison', () => {

@@ -163,6 +163,35 @@ describe('joining across sites', () => {
   )
 })
 
+describe('among ten busy sites that are far from each other', () => {
+  test('a restarted site shows its lamp everywhere without waiting for a round of syncs', async () => {
+    const cluster = new FaithfulCluster({ seed: 1 })
+    const peers = Array.from({ length: 10 }, (_, index) => `server${index + 1}`)
+    for (const name of peers.slice(1)) cluster.hub.line([name], { roundTripMs: 300 })
+    const sites = await addServers(cluster, 10, { channels: ['device_state', 'shared_db'], peers })
+    await cluster.pass(30_000)
+
+    let writeCount = 0
+    const keepWriting = (): void => {
+      writeCount += 1
+      const { node } = sites[writeCount % sites.length]!
+      if (node.status === 'running') void node.set('shared_db', `call/${writeCount}`, 'open')
+      cluster.clock.after(150, keepWriting)
+    }
+    keepWriting()
+
+    for (const site of sites.slice(1, 4)) {
+      await site.stop({ returnMs: 15_000 })
+      await cluster.pass(1000)
+      await site.start({ waitForJoin: false })
+      await site.node.set('device_state', site.name, 'RINGING')
+      await waitUntil(cluster, () => site.node.isReady(), 60_000)
+    }
+
+    await waitUntil(cluster, () => sites.every((each) => seesDeviceOf(each, sites[3])), 6000)
+  })
+})
+
 describe('check', () => {
   test('reports a server with a different heartbeatMs', async () => {
     const cluster = new FaithfulCluster({ seed: 1 })
