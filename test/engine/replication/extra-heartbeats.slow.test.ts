@@ -12,7 +12,8 @@ const showsLamp = ({ node }: VirtualServer): boolean =>
 
 /**
  * Starts a LAN, and then a newcomer that has a lamp and one neighbour. The test decides when the
- * newcomer makes each further connection. Its regular heartbeats are too rare to occur in a test.
+ * newcomer makes each further connection. Its regular heartbeats are too rare to occur in a test, and
+ * what it gossips on its first connection is lost.
  */
 async function startNewcomer(memberCount: number) {
   const cluster = new FaithfulCluster({ seed: 1 })
@@ -26,12 +27,13 @@ async function startNewcomer(memberCount: number) {
   }
 
   const [newcomer] = await addServers(cluster, 1, { heartbeatMs: 30_000 })
+  const publish = vi.spyOn(newcomer.network, 'publish').mockReturnValue()
   reachOnly(1)
   await newcomer.node.set('device_state', 'PJSIP/101', 'INUSE')
   await waitUntil(cluster, () => showsLamp(others[0]!), 5000, 10)
   await cluster.pass(100)
 
-  const publish = vi.spyOn(newcomer.network, 'publish')
+  publish.mockReset()
   let neighbourCount = 1
   return {
     cluster,
@@ -132,7 +134,7 @@ test('a node that returns from a freeze accuses nobody in its extra heartbeats',
   await waitUntil(cluster, () => frozen.network.neighbours.size === reached.length, 1000)
 
   const messages = publish.mock.calls.map(([data]) => GossipMessage.decode(data))
-  expect(messages.map(({ suspects }) => suspects.length)).toEqual([0, 0, 0, 0])
+  expect(messages.map(({ suspects }) => suspects.length)).toEqual([0, 0, 0, 0, 0])
 })
 
 test('a newcomer in a cluster of 25 members sends no extra heartbeat', async () => {

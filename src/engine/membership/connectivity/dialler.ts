@@ -121,7 +121,7 @@ export class Dialler {
   }
 
   /**
-   * Dials a former neighbour at once when a third node reports that it is alive again. A member
+   * Ends the backoff of a former neighbour when a third node reports that it is alive again. A member
    * that was never connected keeps its backoff, because it probably still needs a relay.
    */
   onStatusChanged(member: Member, previousStatus: HealthStatus): void {

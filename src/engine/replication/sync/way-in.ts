@@ -1,0 +1,49 @@
+/**
+ * Spreads the states of a node that starts or returns, as soon as it has one connection on its LAN:
+ * its _way in_. The first sync there shows which of the node's updates the neighbour has missed. The
+ * other members lack the same ones, so the node gossips them again, and the neighbour forwards them.
+ * The others would otherwise wait for the next heartbeat, or for their own handshake.
+ */
+import type { SyncResponse } from '../../feed/messages.ts'
+import type { Member } from '../../membership/member.ts'
+import type { Memberlist } from '../../membership/memberlist.ts'
+import type { Gossip } from '../gossip.ts'
+import type { LastingExchange } from './lasting-exchange.ts'
+
+export interface WayInDependencies {
+  readonly memberlist: Memberlist
+  readonly gossip: Pick<Gossip, 'publishSince'>
+  readonly lastingExchange: Pick<LastingExchange, 'hasSupersededEntries'>
+}
+
+/** Returns whether a new neighbour is the only one whose connection is known to work. */
+export const isWayIn = (memberlist: Memberlist, neighbour: Member): boolean =>
+  memberlist.neighbours().every((member) => member === neighbour || member.status !== 'alive')
+
+/** `header` begins the first sync response of a neighbour that has `since` of this node's updates. */
+export function repeatMissedUpdates(
+  { memberlist, gossip, lastingExchange }: WayInDependencies,
+  { contact, health }: Member,
+  header: SyncResponse,
+  since: number,
+): void {
+  // On a WAN link, the neighbour's own sync would carry the same updates a second time.
+  const isOnLan = contact.wasDiscovered || health.timing?.isNear === true
+  // Nodes that start together sync with one new neighbour after another, which spreads all feeds.
+  if (!isOnLan || header.stage !== 'joined') return
+
+  // A member that this node has lost has lost this node too. A brief interruption loses nobody.
+  const { feed } = memberlist.self
+  const hasLostMembers = header.feeds.some(
+    ({ peer, isActive }) =>
+      isActive && peer !== feed.peer && memberlist.find(peer)?.status !== 'alive',
+  )
+  if (!hasLostMembers) return
+
+  // Only a sync sends the newer version of an overwritten value first, so leave such updates to it.
+  const hasOldValues = header.groups.some(({ channel }) =>
+    lastingExchange.hasSupersededEntries({ feed, since }, channel),
+  )
+  // Connections from before an outage may still look open, and would prevent the forwarding.
+  gossip.publishSince(hasOldValues ? feed.length : since, { connections: 1, suspects: [] })
+}
