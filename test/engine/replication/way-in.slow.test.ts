@@ -12,7 +12,8 @@ const showsLamp = ({ node }: VirtualServer): boolean =>
 
 async function startLan(seed: number) {
   const cluster = new FaithfulCluster({ seed })
-  const [first, relay, ...others] = await cluster.add(sizeAtLevel({ gate: 5, full: 12 }), options)
+  const [first, relay] = await cluster.add(2, options)
+  const others = await cluster.add(sizeAtLevel({ gate: 3, full: 10 }), options)
   await waitUntilAllAlive(cluster)
   await cluster.pass(5000)
 
