@@ -13,8 +13,8 @@ const newId = 'device_state Custom:new'
  * Plays the history in the header of `suspensions.ts`, with the oracle checking every event. Each
  * option leaves out one of its conditions. Resolves a second after the suspended machine resumed.
  */
-async function playHistory({ restarts = true, isStandby = true } = {}) {
-  const cluster = new FaithfulCluster({ seed: 1 })
+async function playHistory({ restarts = true, isStandby = true, seed = 1 } = {}) {
+  const cluster = new FaithfulCluster({ seed })
   const owner = new TrackedServer(cluster, 'server1', entityIdOf(1))
   const machine = new TrackedServer(cluster, 'server2', entityIdOf(2))
   const bystander = new TrackedServer(cluster, 'server3', entityIdOf(3))
@@ -55,14 +55,17 @@ async function playHistory({ restarts = true, isStandby = true } = {}) {
   oracle.recordResume(machine)
   cluster.hub.resume(machine.name)
   await pass(1000)
+  // The old states have spread. At its slow pace, the machine would need most of the oracle's deadline
+  // to read the rest of its backlog.
+  machine.virtual.workMs = 0
 
   const withdrawal = { owner, id: newId, at: world.now }
   return { limit: world.suspensionLimit, withdrawal, owner, bystander, pass }
 }
 
 describe('the oracle, after a server has restarted and stopped during a suspension', () => {
-  test('accepts that a standby shows its old states for a while', async () => {
-    const { owner, pass } = await playHistory()
+  test.for([1, 2, 3])('accepts that a standby shows its old states (seed %i)', async (seed) => {
+    const { owner, pass } = await playHistory({ seed })
     expect(owner.get(newId)).toBeUndefined()
 
     await pass(15_000)
