@@ -12,7 +12,9 @@ const inMemory: NodeOptions = { channels: [prices], storage: undefined, mdns: fa
 /** Starts the node of `server1`. The other hosts have no node, and those named `off…` no power. */
 async function startFirstNode(peers: readonly string[], options: NodeOptions = {}) {
   const cluster = new FaithfulCluster({ seed: 1 })
-  for (const name of peers) cluster.hub.host(name).isPoweredOff = name.startsWith('off')
+  for (const name of peers.map((peer) => peer.split(':')[0]!)) {
+    cluster.hub.host(name).isPoweredOff = name.startsWith('off')
+  }
   const [{ node }] = await addServers(cluster, 1, { ...inMemory, peers, ...options })
   await cluster.pass(30_000)
   return { cluster, node }
@@ -26,6 +28,8 @@ describe('a new node without a data directory', () => {
     [['unpublished.invalid'], true],
     [['off1'], false],
     [['server1', 'off1'], false],
+    // A closed port of its own host is no second answer.
+    [['server1:4002', 'off1'], false],
     [['server1', 'idle1', 'off1', 'off2'], false],
   ])('has the peers %j, and is ready: %s', async ([peers, isReady]) => {
     const { node } = await startFirstNode(peers)
