@@ -10,7 +10,10 @@ export interface ChannelRule {
   readonly rule: string
   /** The name of a built-in reducer, or `custom` for any other. Absent for a profile's channels. */
   readonly reducer?: string
-  /** Whether all keys are lasting, or none. Absent if that depends on the key, and like `reducer`. */
+  /**
+   * Whether all keys are lasting, or none. Absent if only some keys are lasting, and for a profile's
+   * channels.
+   */
   readonly lasting?: boolean
 }
 
@@ -23,7 +26,10 @@ export interface DescribedChannel extends ChannelRole, ChannelRule {
 type DefineForRule = (rule: ChannelRule, hasLastingWrite: (key: string) => boolean) => AnyChannel
 
 export class AdoptedRule {
-  /** Whether the node knows a lasting write of a key. The running engine supplies this function. */
+  /**
+   * Whether the node knows a lasting write of a key. `LastingValues` supplies this function, which
+   * only reads. An event cannot replace it, because the reducer needs the answer for the first entry.
+   */
   hasLastingWrite: (key: string) => boolean = () => false
   #current: ChannelRule
   #definition: AnyChannel
