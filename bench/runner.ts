@@ -44,6 +44,7 @@ async function run(job: Job): Promise<void> {
 
   await experiment.run({
     lampfield: job.lampfield,
+    ownLampfield: job.ownLampfield,
     isBaseline: job.isBaseline,
     products: new Map(job.products.map((name) => [name, products[name]!])),
     sizes: job.sizes,

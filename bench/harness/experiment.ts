@@ -117,6 +117,8 @@ export interface Curve {
 export interface Bench {
   /** Path of the main module of the Lampfield library to benchmark. */
   readonly lampfield: string
+  /** The same for this checkout. It differs from `lampfield` if `isBaseline` is true. */
+  readonly ownLampfield: string
   /**
    * Whether this run measures the baseline build given by `--against`. Experiments then skip the rows
    * that don't involve Lampfield, which would be the same for both builds.

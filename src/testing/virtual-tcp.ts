@@ -126,6 +126,8 @@ export function sendSyn(
     const returnPath = path.reverse()
     const action = path.fault ?? returnPath.fault ?? firewall
     if (action === 'drop' && !path.hasShortcuts) return
+    // Either the SYN or its response can be lost.
+    if (lan.drawTcpLoss() || lan.drawTcpLoss()) return
 
     const respond = (): void => {
       if (action === 'drop') return finish({ kind: 'silent' })
@@ -178,6 +180,8 @@ export class TcpSocket {
   /** Incremented when the packets in flight are lost, so that their arrival timers do nothing. */
   #generation = 0
   #consecutiveLosses = 0
+  /** Whether the socket waits to retransmit a packet that `VirtualLan.tcpLoss` has hit. */
+  #hasGap = false
 
   /** Returns the two ends of a new connection: that of `path.from`, and that of `path.to`. */
   static pair(path: Path): [TcpSocket, TcpSocket] {
@@ -200,6 +204,7 @@ export class TcpSocket {
       this.#packets.push({ bytes: maxBytes, payload, onArrival: undefined })
     }
     this.#packets.push({ bytes: remainingBytes, payload, onArrival })
+    this.#revealGap()
     this.#transmit()
   }
 
@@ -225,6 +230,7 @@ export class TcpSocket {
   retransmitNow(): void {
     this.#cancelWait?.()
     this.#cancelWait = undefined
+    this.#hasGap = false
     this.#transmit()
   }
 
@@ -292,6 +298,7 @@ export class TcpSocket {
     const { fault, lan, from, to } = this.path
     if (fault === 'reset') this.#onReset()
     if (fault !== undefined || to.isPoweredOff) return this.#onLoss()
+    if (lan.drawTcpLoss()) return this.#onRandomLoss()
 
     // If only the acknowledgements are lost, one packet arrives, and is then sent over and over.
     const isAckLost = lan.isFaithful && lan.drops(to.name, from.name)
@@ -305,6 +312,23 @@ export class TcpSocket {
       this.#onLoss()
     }
     this.#remote.#receive(packet)
+  }
+
+  #onRandomLoss(): void {
+    const isFollowed = this.#inFlightCount > 1
+    this.#onLoss()
+    this.#hasGap = true
+    if (isFollowed) this.#revealGap()
+  }
+
+  /**
+   * TCP's fast retransmit: if a later packet gets through, its acknowledgement shows the gap, and the
+   * sender need not wait for the timeout.
+   */
+  #revealGap(): void {
+    if (!this.#hasGap || this.path.lan.drawTcpLoss()) return
+    this.#hasGap = false
+    this.#transmitAfter(this.path.roundTripMs)
   }
 
   #onLoss(): void {

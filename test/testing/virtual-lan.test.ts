@@ -41,6 +41,52 @@ describe('a partition of a LAN', () => {
   })
 })
 
+describe('the loss of TCP packets', () => {
+  async function startPair(roundTripMs?: number) {
+    const cluster = new VirtualCluster({ seed: 1 })
+    if (roundTripMs !== undefined) cluster.hub.line(['server2'], { roundTripMs })
+    const [a] = await cluster.add(1)
+    const [b] = await cluster.add(1, { peers: ['server1'] })
+    await cluster.pass(5000)
+    return { cluster, a, b }
+  }
+
+  test.for([
+    ['a LAN', undefined],
+    ['a WAN link', 40],
+  ] as const)('on %s delays messages, but drops and reorders none', async ([, roundTripMs]) => {
+    const { cluster, a, b } = await startPair(roundTripMs)
+    const publish = vi.spyOn(a.network, 'publish')
+    const onMessage = vi.spyOn(b.network.handlers!, 'onMessage')
+    cluster.hub.tcpLoss = 0.2
+
+    const delaysMs: number[] = []
+    for (let index = 0; index < 30; index += 1) {
+      await a.node.set('device_state', `PJSIP/${index}`, 'INUSE')
+      const hasArrived = (): boolean => b.node.get('device_state', `PJSIP/${index}`) === 'INUSE'
+      delaysMs.push((await cluster.until(hasArrived, 10_000))!)
+    }
+
+    expect(Math.max(...delaysMs)).toBeGreaterThan(200)
+    const received = onMessage.mock.calls.map(([data]) => data)
+    const sent = publish.mock.calls.flat()
+    expect(received.filter((data) => sent.includes(data))).toEqual(sent)
+  })
+
+  test('is repaired before the timeout if a later packet gets through', async () => {
+    const { cluster, a, b } = await startPair()
+    cluster.hub.tcpLoss = 1
+    await a.node.set('device_state', 'PJSIP/alice', 'INUSE')
+    await cluster.pass(50)
+    expect(b.node.get('device_state', 'PJSIP/alice')).toBeUndefined()
+
+    cluster.hub.tcpLoss = 0
+    await a.node.set('device_state', 'PJSIP/bob', 'INUSE')
+
+    await cluster.waitFor(() => b.node.get('device_state', 'PJSIP/alice') === 'INUSE', 50)
+  })
+})
+
 describe('a node that stops behind a WAN link', () => {
   test.for(['settled', 'check'] as const)('ends its call of %s()', async (method) => {
     const cluster = new VirtualCluster({ seed: 1 })

@@ -17,9 +17,13 @@ import { describeNetwork, scenarioOf, Simulation, type Scenario } from '../../ha
 const relayCounts = [0, 1, 3, 5]
 const nodesPerSite = 2
 const writeIntervalSeconds = 10
+const lostGossipPercent = 5
 
 const remarks = {
-  loss: 'A lost gossip message is repaired by anti-entropy, whereas TCP would retransmit it: "--only packet-loss" measures real nodes.',
+  processorTime:
+    'The simulation ignores processor time, so it cannot show that code has become slower. To compare changes, use the suite "cluster-size".',
+  loss: 'TCP retransmits a lost packet, and a round waits for its slowest connection. "--only packet-loss" measures real nodes.',
+  lostGossip: `In the row "repair of lost gossip", ${lostGossipPercent} % of the gossip messages never arrive, as when a connection breaks, and anti-entropy fetches their changes.`,
   relays: `In the rows with relays, sites of ${nodesPerSite} nodes form a chain, and only adjacent sites can connect.`,
   partition: `A partition splits the cluster in half, and the nodes change their keys every ${writeIntervalSeconds} s. It ends without notice, up to 1 s later than stated, and times are from then. A short partition can heal more slowly than a long one, because its connections stay open, and TCP doubles its pause after each retransmission. "--only reconnection" measures real daemons, which also need processor time for new connections.`,
 }
@@ -34,7 +38,7 @@ interface Case {
 
 const curves: readonly Curve[] = [
   { rows: /nodes$/, label: 'simulated nodes', scale: 'linear' },
-  { rows: /loss$/, label: 'lost messages (%)', scale: 'linear' },
+  { rows: /loss$/, label: 'packet loss (%)', scale: 'linear' },
   { rows: /relays?$/, label: 'relays between the ends of the chain', scale: 'linear' },
   { rows: /partition$/, label: 'duration of the partition (s)', scale: 'log' },
 ]
@@ -42,7 +46,9 @@ const curves: readonly Curve[] = [
 export const convergence: Experiment = {
   title(sizes) {
     const { nodes, keys } = scenarioOf(sizes)
-    const size = sizes.isPublished ? '' : ` The rows for loss and partitions have ${nodes} nodes.`
+    const size = sizes.isPublished
+      ? ''
+      : ` The rows for loss, lost gossip and partitions have ${nodes} nodes.`
     return `What one node receives until the cluster has converged, after each node has changed ${formatCount(keys, 'key')} at the same moment.${size} ${describeNetwork(sizes)}`
   },
   network: 'simulated',
@@ -56,6 +62,8 @@ export const convergence: Experiment = {
   },
 
   async run(bench) {
+    bench.remark(remarks.processorTime)
+
     for (const { name, scenario, remark, measure } of casesOf(bench.sizes)) {
       if (remark !== undefined) bench.remark(remark)
       if (scenario.lossPercent > 0) bench.remark(remarks.loss)
@@ -85,6 +93,7 @@ function casesOf(sizes: Sizes): Case[] {
   return [
     ...sizeCases(sizes, nodes ?? defaults.nodes),
     ...lossCases(sizes, lossPercent ?? defaults.loss),
+    lostGossipCase(sizes),
     ...relayCases(sizes),
     ...partitionCases(sizes, partitionSeconds ?? defaults.seconds),
   ]
@@ -104,6 +113,15 @@ function lossCases(sizes: Sizes, percents: readonly number[]): Case[] {
     scenario: { ...scenarioOf(sizes), lossPercent },
     measure: (simulation, row) => simulation.measureRounds(row, sizes.isQuick ? 9 : 21),
   }))
+}
+
+function lostGossipCase(sizes: Sizes): Case {
+  return {
+    name: 'repair of lost gossip',
+    scenario: { ...scenarioOf(sizes), lostGossipPercent },
+    remark: remarks.lostGossip,
+    measure: (simulation, row) => simulation.measureRounds(row, sizes.isQuick ? 9 : 21),
+  }
 }
 
 /** Leaves out the chains whose keys would exceed the limit of entries. */
