@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster } from '../../harness/cluster.ts'
 import { BurstWriter, collectSamples } from '../../harness/measures.ts'
 import { NamespaceHost } from '../../harness/namespace-host.ts'
+import { range } from '../../harness/numbers.ts'
 import { usageDuring, subtractIdle, type ResourceUsage } from '../../harness/resource-usage.ts'
 import {
   formatCount,
@@ -28,6 +29,11 @@ const warmUpMs = 8000
  * minutes that would distort a single sample.
  */
 const idle = { samples: 5, eachMs: 2000 }
+/**
+ * A start keeps all cores busy, so its time follows the speed of the machine, which can halve for
+ * minutes if it is virtual. One start alone would not show that spread.
+ */
+const publishedStarts = 3
 const changes = { warmUps: 200, measured: 100 }
 
 /** The columns that the suite `large-clusters` has too. */
@@ -71,9 +77,12 @@ export const simultaneousStart: Experiment = {
     }
 
     for (const count of nodeCountsOf(bench.sizes)) {
-      for (const product of productNames) {
-        const row = bench.beginRow(rowName(count, product))
-        await row.attempt(() => measureCluster(bench, row, product, count))
+      // The products take turns, so that a slow period of the machine affects both.
+      for (const _ of range(bench.sizes.isPublished === true ? publishedStarts : 1)) {
+        for (const product of productNames) {
+          const row = bench.beginRow(rowName(count, product))
+          await row.attempt(() => measureCluster(bench, row, product, count))
+        }
       }
     }
   },
