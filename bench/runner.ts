@@ -50,11 +50,6 @@ async function run(job: Job): Promise<void> {
     sizes: job.sizes,
     beginRow,
     leaveOut,
-    async calibrate(measure) {
-      const value = job.calibration ?? (await measure())
-      send({ kind: 'calibration', value })
-      return value
-    },
     remark: (sentence) => send({ kind: 'remark', sentence }),
     drawTimeline: (timeline) => send({ kind: 'timeline', timeline }),
   })

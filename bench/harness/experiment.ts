@@ -59,7 +59,7 @@ export function canHoldKeys(nodes: number, { keys = 0 }: Sizes): boolean {
 
 export type NetworkKind = 'simulated' | 'emulated' | 'loopback' | 'namespaces'
 
-/** Emulated hosts need namespaces for the real nodes that calibrate them. */
+/** Emulated hosts need namespaces for the real nodes that check their slowdown. */
 export const usesNamespaces = ({ network }: Experiment): boolean =>
   network === 'namespaces' || network === 'emulated'
 
@@ -134,11 +134,6 @@ export interface Bench {
    * Starts a new row of the result table, and returns the object to which its samples are added.
    */
   beginRow(row: string): Row
-  /**
-   * Returns a property of this machine. Only the experiment's first run calls `measure`, so that every
-   * round and both builds work with the same value.
-   */
-  calibrate(measure: () => Promise<number>): Promise<number>
   /** Makes the experiment's plot show this timeline instead of the table rows. */
   drawTimeline(timeline: Timeline): void
   /** Adds a note below the result table, for details that are known only at run time. */

@@ -25,7 +25,6 @@ export const quotations: readonly Quotation[] = [
   { file: 'README.md', section: 'bench', quote: formatConvergence },
   { file: 'README.md', section: 'recovery', quote: formatRecovery },
   { file: 'bench/README.md', section: 'bench', quote: formatFindings },
-  { file: 'bench/README.md', section: 'emulation', quote: formatEmulation },
 ]
 
 const daemon = 'Lampfield daemon'
@@ -47,20 +46,6 @@ function formatConvergence(tables: string): string {
     `Its first table is the time until all nodes agree. These are the medians for ${releaseOf(tables, 'cluster-size')}, with one process per node on a machine with ${cores} cores:`,
     markdownTable([['', ...columns], ...realRows, emulatedRow]),
   ].join('\n\n')
-}
-
-function formatEmulation(tables: string): string {
-  return `The emulated row is from the suite [\`large-clusters\`](measurements.md#large-clusters), which runs all nodes in one process and calculates the times as if each had its own processor. To match real nodes, it slows those processors down by a factor of ${slowdownOf(tables)}. That suite uses fewer devices, its partition silently drops packets, and its times do not include starting a process.`
-}
-
-/** Reads the slowdown of the emulated hosts, with its range, from the text below their table. */
-function slowdownOf(tables: string): string {
-  const section = readSection(tables, 'large-clusters')?.replaceAll('\n', ' ')
-  const slowdown = section?.match(/The slowdown is (.+?), from/)?.[1]
-  if (slowdown === undefined) {
-    throw new MissingFigureError('the table of large-clusters lacks its slowdown')
-  }
-  return slowdown
 }
 
 function formatRecovery(tables: string): string {

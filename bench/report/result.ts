@@ -45,7 +45,6 @@ export class ExperimentResult {
   readonly leftOut = new Map<string, string>()
   readonly remarks = new Set<string>()
   timeline: Timeline | undefined
-  calibration: number | undefined
 
   readonly #rows = new Map<string, ResultRow>()
 

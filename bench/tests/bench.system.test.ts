@@ -51,26 +51,33 @@ describe.runIf(hasPrerequisites('root', 'unshare', 'ip', 'mount', 'openssl'))(
       }
     })
 
-    test('calibrates emulated hosts once, and then times each fault on both builds', () => {
+    test('times each fault on both builds with the fixed slowdown, and checks that once', () => {
       const { suites } = JSON.parse(
         runBench('/mnt', '--only large-clusters --nodes 3 --faults 3 --against .'),
       ) as {
         suites: [
-          { figures: Record<string, Record<string, number[]>>; remarks: string[]; leftOut: object },
+          {
+            title: string
+            figures: Record<string, Record<string, number[]>>
+            remarks: string[]
+            leftOut: object
+          },
         ]
       }
-      const [{ figures, remarks, leftOut }] = suites
+      const [{ title, figures, remarks, leftOut }] = suites
 
       expect(leftOut).toEqual({})
+      expect(title).toContain('slowed down by a factor of 5.8')
       expect(remarks).toEqual([
-        expect.stringMatching(/^The slowdown is [\d.]+ \([\d.]+ to [\d.]+\), from 3 /),
+        expect.stringMatching(
+          /^Check of the slowdown: .* 3 real nodes [\d.]+ \([\d.]+ to [\d.]+\)/,
+        ),
       ])
       expect(Object.keys(figures['processor for a change (µs)']!)).toEqual([
-        '3 real nodes',
-        '3 nodes, without slowdown',
         '3 nodes',
         '3 nodes (.)',
       ])
+      expect(figures['longest task (ms)']!['3 nodes']![0]).toBeGreaterThan(0)
       for (const column of [
         'single change',
         'burst',

@@ -2,6 +2,10 @@
 import { describe, expect, test } from 'vitest'
 import { EmulatedHost, TcpServer, TcpSocket, type Lan } from '../harness/emulation/lan.ts'
 import { Scheduler } from '../harness/emulation/scheduler.ts'
+import {
+  describeVerdict,
+  FalseVerdicts,
+} from '../suites/convergence/large-clusters/false-verdicts.ts'
 
 const port = 4001
 
@@ -142,5 +146,47 @@ describe('an emulated host', () => {
     const accepted = events.filter((event) => event.startsWith('accepted'))
     expect(accepted).toEqual(['accepted at 20', 'accepted at 30', 'accepted at 40'])
     expect(events.filter((event) => event.startsWith('data'))).toHaveLength(3)
+  })
+})
+
+describe('a false verdict', () => {
+  test('counts once, however many nodes follow its accuser', () => {
+    const { a: host } = createHosts()
+    const verdicts = new FalseVerdicts()
+    const report = (status: 'suspect' | 'dead', observer: string, member: string, at: number) =>
+      verdicts.record(status, {
+        observer: { name: observer, host },
+        member: { name: member, host },
+        at,
+      })
+
+    report('suspect', 'node2', 'node1', 0)
+    report('suspect', 'node3', 'node1', 700)
+    report('suspect', 'node3', 'node5', 800)
+    report('suspect', 'node4', 'node1', 1400)
+    report('dead', 'node2', 'node1', 1650)
+    report('suspect', 'node4', 'node1', 9000)
+
+    expect(verdicts.all.map((verdict) => describeVerdict(verdict).split('. ')[0])).toEqual([
+      'node2 suspected node1 0 s after the start, and 2 others followed',
+      'node3 suspected node5 0.8 s after the start, and 0 others followed',
+      'node2 declared node1 dead 1.7 s after the start, and 0 others followed',
+      'node4 suspected node1 9 s after the start, and 0 others followed',
+    ])
+  })
+
+  test('names the longest task and the longest wait that came shortly before it', async () => {
+    const { scheduler, a, b, work } = createHosts(2)
+    b.enqueue(() => work(1000))
+    scheduler.after(9000, () => {
+      for (const ms of [100, 150, 50, 10]) b.enqueue(() => work(ms))
+    })
+    await scheduler.run()
+
+    const verdicts = new FalseVerdicts()
+    const member = { name: 'node2', host: b }
+    verdicts.record('suspect', { observer: { name: 'node1', host: a }, member, at: 10_000 })
+
+    expect(describeVerdict(verdicts.all[0]!)).toMatch(/task before that took 300 ms, .* 600 ms\.$/)
   })
 })

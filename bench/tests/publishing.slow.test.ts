@@ -13,13 +13,12 @@ function publish(
   rows: readonly string[],
   measures: readonly string[],
   samples: readonly number[],
-  remark = 'All servers ran Asterisk 99.1. The slowdown is 3, from 3 samples.',
 ): string {
   const result = new ExperimentResult(findExperiment(table), { seed: 1, isQuick: false })
   for (const name of rows) {
     for (const measure of measures) result.add({ name }, measure, samples)
   }
-  result.remarks.add(remark)
+  result.remarks.add('All servers ran Asterisk 99.1.')
   return withResult(read(tablesFile), result, { machine: 'Lampfield 9.9.9', load: 1 })
 }
 
@@ -105,18 +104,10 @@ describe('the row of res_corosync', () => {
   })
 })
 
-test('the README quotes the largest emulated cluster, and the guide its slowdown', () => {
-  const remark = 'The slowdown is 3 (2.5 to 4), from 3 samples.'
-  const tables = publish(
-    'large-clusters',
-    ['25 nodes', '80 nodes'],
-    convergenceColumns,
-    [70, 70],
-    remark,
-  )
+test('the README quotes the largest emulated cluster', () => {
+  const tables = publish('large-clusters', ['25 nodes', '80 nodes'], convergenceColumns, [70, 70])
 
   const quotation = quote(tables, 'README.md', 'bench')
 
   expect(quotation).toMatch(/^\| 80 nodes, emulated \|( 70 ms +\|){5}$/m)
-  expect(quote(tables, 'bench/README.md', 'emulation')).toContain('a factor of 3 (2.5 to 4)')
 })

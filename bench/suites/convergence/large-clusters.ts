@@ -14,9 +14,23 @@ import { costColumns, measureCluster as measureRealCluster } from '../cost/simul
 import type { Emulation, Report } from './large-clusters/main.ts'
 
 const defaultKeys = 10
-const maxCalibrationNodes = 16
-/** An attempt yields no sample if noise hides the cost of a change. */
-const calibration = { samples: 3, maxAttempts: 5 }
+/**
+ * How many times its CPU time a task takes on an emulated host. Those need less CPU than real nodes,
+ * because they share compiled code and caches. The factor is fixed, because measurements of it vary
+ * from 2.7 to 5.8, which would hide the difference between two releases. This is the cautious end.
+ */
+const slowdown = 5.8
+/**
+ * An attempt yields no sample if noise hides the cost of a change. The check warns if all samples
+ * are further from `slowdown` than the factor `tolerance`.
+ */
+const check = {
+  name: 'the check of the slowdown',
+  maxNodes: 16,
+  samples: 3,
+  maxAttempts: 5,
+  tolerance: 2,
+}
 
 /**
  * One heap holds all nodes, and no host must pay for collecting it. These options make collections
@@ -34,95 +48,75 @@ const heapOptions = [
 
 const nodeCountsOf = ({ nodes = [25, 50, 100] }: Sizes): readonly number[] => nodes
 
-const calibrationNodesOf = (sizes: Sizes): number =>
-  Math.min(maxCalibrationNodes, Math.max(...nodeCountsOf(sizes)))
-
-function calibrationRowsOf(sizes: Sizes): { readonly real: string; readonly emulated: string } {
-  const count = calibrationNodesOf(sizes)
-  return { real: `${count} real nodes`, emulated: `${count} nodes, without slowdown` }
-}
-
 export const largeClusters: Experiment = {
   title: ({ keys = defaultKeys }) =>
-    `Nodes with default settings and a cluster key start within a second, and find each other by mDNS. Each has ${formatCount(keys, 'key')}. Costs are for one node`,
+    `Nodes with default settings and a cluster key start within a second, and find each other by mDNS. Each has ${formatCount(keys, 'key')}. Costs are for one node, and processors are slowed down by a factor of ${slowdown}`,
   network: 'emulated',
   flags: ['nodes', 'keys', 'faults'],
 
   plan: (sizes) => ({
-    rows: [
-      ...Object.values(calibrationRowsOf(sizes)),
-      ...nodeCountsOf(sizes).map((count) => formatCount(count, 'node')),
-    ],
+    rows: [...nodeCountsOf(sizes).map((count) => formatCount(count, 'node')), check.name],
     nodesMax: Math.max(...nodeCountsOf(sizes)),
   }),
 
   async run(bench) {
-    const slowdown = await bench.calibrate(() => measureSlowdown(bench))
-
     for (const nodes of nodeCountsOf(bench.sizes)) {
       const row = bench.beginRow(formatCount(nodes, 'node'))
       await row.attempt(() => emulate(bench, row, { nodes, slowdown, isCalibration: false }))
     }
+
+    if (!bench.isBaseline) await bench.beginRow(check.name).attempt(() => checkSlowdown(bench))
   },
 }
 
 /**
- * Measures one cluster size with real and with emulated nodes, and returns the slowdown at which a
- * change costs both the same. Emulated hosts need less, because they share compiled code and caches.
+ * Measures one cluster size with real and with emulated nodes, and reports the slowdown at which a
+ * change costs both the same. It adds nothing to the table, because `startup` has the real nodes.
  */
-async function measureSlowdown(bench: Bench): Promise<number> {
-  const nodes = calibrationNodesOf(bench.sizes)
-  const rows = calibrationRowsOf(bench.sizes)
+async function checkSlowdown(bench: Bench): Promise<void> {
+  const nodes = Math.min(check.maxNodes, Math.max(...nodeCountsOf(bench.sizes)))
 
-  const realCosts = await sampleChangeCosts(bench.beginRow(rows.real), (row) =>
+  const realCosts = await sampleChangeCosts((row) =>
     measureRealCluster(bench, row, 'Lampfield', nodes),
   )
-  const emulatedCosts = await sampleChangeCosts(bench.beginRow(rows.emulated), (row) =>
+  const emulatedCosts = await sampleChangeCosts((row) =>
     emulate(bench, row, { nodes, slowdown: 1, isCalibration: true }),
   )
 
-  const ratios = realCosts.map((cost, index) => Math.max(1, cost / emulatedCosts[index]!))
+  const ratios = realCosts.map((cost, index) => cost / emulatedCosts[index]!)
   const { low, median, high } = summarise(ratios)
+  const isFarOff = low > check.tolerance * slowdown || high < slowdown / check.tolerance
+  const warning = isFarOff
+    ? ` That is far from ${slowdown}, so the rows are no guide to real nodes.`
+    : ''
   bench.remark(
-    `The slowdown is ${formatFigure(median)} (${formatFigure(low)} to ${formatFigure(high)}), from ${ratios.length} samples of the processor time for a change in each of the two rows with ${nodes} nodes that calibrate it.`,
+    `Check of the slowdown: a change costs ${nodes} real nodes ${formatFigure(median)} (${formatFigure(low)} to ${formatFigure(high)}) times as much processor time as emulated ones without slowdown, in ${ratios.length} samples.${warning}`,
   )
-  return Number(median.toPrecision(2))
 }
 
 type Measure = (row: Pick<Row, 'add'>) => Promise<void>
 
-async function sampleChangeCosts(row: Row, measure: Measure): Promise<number[]> {
+async function sampleChangeCosts(measure: Measure): Promise<number[]> {
   const costs: number[] = []
-  for (let attempt = 0; attempt < calibration.maxAttempts; attempt += 1) {
-    const cost = await measureChangeCost(row, measure)
-    if (cost > 0) costs.push(cost)
-    if (costs.length === calibration.samples) return costs
+  for (let attempt = 0; attempt < check.maxAttempts; attempt += 1) {
+    await measure({
+      add(column, cost = 0) {
+        if (column === costColumns.changeCpu && cost > 0) costs.push(cost)
+      },
+    })
+    if (costs.length === check.samples) return costs
   }
   throw new MeasurementError('noise hid the cost of a change')
 }
 
-/** Adds only the cost columns of a measurement to a row, and returns the cost of a change. */
-async function measureChangeCost(row: Row, measure: Measure): Promise<number> {
-  const columns: readonly string[] = Object.values(costColumns)
-  let changeCost = Number.NaN
-
-  await measure({
-    add(column, ...samples) {
-      if (columns.includes(column)) row.add(column, ...samples)
-      if (column === costColumns.changeCpu) changeCost = samples[0]!
-    },
-  })
-
-  return changeCost
-}
-
 /** Emulates one cluster in a new process, because the emulation replaces parts of Node.js. */
 async function emulate(
-  { lampfield, sizes: { keys = defaultKeys, faults = minQuotedSamples } }: Bench,
+  bench: Bench,
   row: Pick<Row, 'add'>,
   settings: Omit<Emulation, 'lampfield' | 'keys' | 'faults'>,
 ): Promise<void> {
-  const emulation: Emulation = { ...settings, lampfield, keys, faults }
+  const { keys = defaultKeys, faults = minQuotedSamples } = bench.sizes
+  const emulation: Emulation = { ...settings, lampfield: bench.lampfield, keys, faults }
   const child = fork(
     join(import.meta.dirname, 'large-clusters/main.ts'),
     [JSON.stringify(emulation)],
@@ -131,9 +125,11 @@ async function emulate(
     },
   )
 
+  const label = `${formatCount(settings.nodes, 'node')}${bench.isBaseline ? ' (the other revision)' : ''}`
   const ended = new Promise<void>((resolve, reject) => {
     child.on('message', (report: Report) => {
       if (report.kind === 'samples') row.add(report.measure, ...report.samples)
+      else if (report.kind === 'remark') bench.remark(`${label}: ${report.sentence}`)
       else if (report.kind === 'failed') reject(new MeasurementError(report.reason))
       else resolve()
     })

@@ -17,6 +17,7 @@ export interface Emulation extends Scenario {
 
 export type Report =
   | { readonly kind: 'samples'; readonly measure: string; readonly samples: readonly number[] }
+  | { readonly kind: 'remark'; readonly sentence: string }
   | { readonly kind: 'failed'; readonly reason: string }
   | { readonly kind: 'done' }
 
@@ -33,6 +34,7 @@ async function observe(): Promise<void> {
   try {
     await runScenario(servers, emulation, {
       add: (measure, ...samples) => send({ kind: 'samples', measure, samples }),
+      remark: (sentence) => send({ kind: 'remark', sentence }),
     })
     send({ kind: 'done' })
   } catch (error) {

@@ -2,8 +2,9 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { timerCycleMs } from '../../../harness/measures.ts'
 import { range } from '../../../harness/numbers.ts'
-import { minQuotedSamples, type Row } from '../../../harness/experiment.ts'
+import { formatCount, minQuotedSamples, type Bench, type Row } from '../../../harness/experiment.ts'
 import { costColumns } from '../../cost/simultaneous-start.ts'
+import { describeVerdict } from './false-verdicts.ts'
 import type { Servers } from './servers.ts'
 
 const startWithinMs = 1000
@@ -16,6 +17,9 @@ const samples = { idle: 3, changes: 100, bursts: minQuotedSamples }
  */
 const outageMs = 6500
 
+/** An overloaded cluster can have hundreds of false verdicts. */
+const maxDescribedVerdicts = 5
+
 const heartbeatMsOf = ({ nodes }: Scenario): number => 1000 * Math.max(1, nodes / 10)
 
 export interface Scenario {
@@ -23,13 +27,14 @@ export interface Scenario {
   readonly keys: number
   /** How often each fault is repeated. Without faults, only the start is measured. */
   readonly faults: number
-  /** Whether to end after the columns that `simultaneous-start` has too. */
+  /** Whether the run only checks the slowdown, and so ends after the cost of a change. */
   readonly isCalibration: boolean
 }
 
 type Columns = Pick<Row, 'add'>
+type Output = Columns & Pick<Bench, 'remark'>
 
-export async function runScenario(servers: Servers, scenario: Scenario, row: Columns) {
+export async function runScenario(servers: Servers, scenario: Scenario, row: Output) {
   try {
     await measureStart(servers, scenario, row)
     if (scenario.faults === 0 && !scenario.isCalibration) return
@@ -49,9 +54,23 @@ export async function runScenario(servers: Servers, scenario: Scenario, row: Col
       await measureRestart(servers, scenario, row)
     }
   } finally {
-    row.add('false suspicions', servers.falseVerdicts.suspect)
-    row.add('false deaths', servers.falseVerdicts.dead)
+    if (!scenario.isCalibration) reportFalseVerdicts(servers, row)
   }
+}
+
+function reportFalseVerdicts({ falseVerdicts, longestTaskMs }: Servers, row: Output): void {
+  const suspicions = falseVerdicts.all.filter(({ status }) => status === 'suspect')
+  const deaths = falseVerdicts.all.filter(({ status }) => status === 'dead')
+  row.add('false suspicions', suspicions.length)
+  row.add('false deaths', deaths.length)
+  row.add('longest task (ms)', longestTaskMs)
+
+  const verdicts = [...deaths, ...suspicions]
+  for (const verdict of verdicts.slice(0, maxDescribedVerdicts))
+    row.remark(describeVerdict(verdict))
+
+  const restCount = verdicts.length - maxDescribedVerdicts
+  if (restCount > 0) row.remark(`the table counts ${formatCount(restCount, 'further event')}.`)
 }
 
 async function measureStart(servers: Servers, { nodes, keys }: Scenario, row: Columns) {

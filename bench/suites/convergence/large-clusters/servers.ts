@@ -7,6 +7,7 @@ import type { Scheduler } from '../../../harness/emulation/scheduler.ts'
 import type { BuiltLibrary } from '../../../harness/library.ts'
 import { sum } from '../../../harness/numbers.ts'
 import { MeasurementError } from '../../../harness/experiment.ts'
+import { FalseVerdicts } from './false-verdicts.ts'
 
 const timeoutMs = 120_000
 const maxNamedLinks = 10
@@ -67,11 +68,12 @@ export class Server {
 
 /** Call the methods from a processor that takes no time, so that observing disturbs no host. */
 export class Servers {
-  /** How often a healthy node has suspected another healthy node, and has declared one dead. */
-  readonly falseVerdicts = { suspect: 0, dead: 0 }
+  readonly falseVerdicts = new FalseVerdicts()
 
   readonly #running = new Map<string, Server>()
   readonly #lan: Lan = new Map()
+  /** Includes the hosts that were killed. */
+  readonly #hosts: EmulatedHost[] = []
 
   constructor(
     private readonly library: BuiltLibrary,
@@ -88,11 +90,16 @@ export class Servers {
     return sum(this.all.map(({ host }) => host.busyMs)) / this.#running.size
   }
 
+  get longestTaskMs(): number {
+    return Math.max(...this.#hosts.map(({ taskPeaks }) => taskPeaks.since(0)))
+  }
+
   /** Starts a node with default settings and a cluster key, on a new host. */
   start(number: number): Server {
     const host = new EmulatedHost(this.scheduler, this.slowdown, this.#lan, `10.9.0.${number}`)
     const server = new Server(`node${number}`, host)
     this.#running.set(server.name, server)
+    this.#hosts.push(host)
 
     host.enqueue(() => {
       const node = this.library.createNode({
@@ -153,8 +160,11 @@ export class Servers {
     })
 
     node.addEventListener('member', ({ detail: { name, to } }) => {
-      const areHealthy = !server.isFaulty && this.#running.get(name)?.isFaulty === false
-      if (areHealthy && (to === 'suspect' || to === 'dead')) this.falseVerdicts[to] += 1
+      const member = this.#running.get(name)
+      if (server.isFaulty || member?.isFaulty !== false) return
+      if (to === 'suspect' || to === 'dead') {
+        this.falseVerdicts.record(to, { observer: server, member, at: this.scheduler.now })
+      }
     })
   }
 
