@@ -1,12 +1,13 @@
 /**
  * Generates random histories of servers that call `lead`. Their tasks are drained and fail, while
- * servers stop, crash, freeze, are cut off, and change between this release and the last. Run them
- * with `npm run simulate -- --leaders`.
+ * servers stop, crash, freeze, are cut off, and change between this release and the last. The servers
+ * are at up to three sites. Run the histories with `npm run simulate -- --leaders`.
  */
 import { createNode, defineChannel, isFiniteNumber } from 'lampfield'
-import type { VirtualServer } from 'lampfield/testing'
+import type { VirtualLine, VirtualServer } from 'lampfield/testing'
 import { onAbort } from '../../../src/engine/basics/abort.ts'
 import { sleep } from '../../../src/engine/basics/clock.ts'
+import { wanTimeoutRangeMs } from '../../../src/engine/membership/liveness/timeouts.ts'
 import { lastRelease, libraryOf } from '../../support/releases.ts'
 import { TaskOracle, type TaskRun } from '../oracle/leaders.ts'
 import { RandomHistory } from './random-history.ts'
@@ -17,6 +18,10 @@ const jobs = defineChannel({ name: 'jobs', value: isFiniteNumber, lasting: true 
 const stepCount = 25
 /** Covers the failure timeout of a server that looks far, and the longest planned restart. */
 const takeoverTimeoutMs = 40_000
+/** An outage holds up pings, so that a WAN link can have the longest timeout just afterwards. */
+const wanTakeoverTimeoutMs = wanTimeoutRangeMs.max + 10_000
+/** How long two servers of a site need to connect again, and to find that they are near. */
+const reconnectMs = 4000
 /** How soon the next server must start after a task has ended on a LAN without faults. */
 const maxHandoffMs = 100
 
@@ -27,23 +32,29 @@ interface Call {
   fail: () => void
 }
 
-/** Runs the history for a seed, and throws if it violates invariant 14, 26 or 27. */
+/** Runs the history for a seed, and throws if it violates invariant 14, 26, 27 or 28. */
 export async function simulateLeaders(seed: number, options: HistoryOptions = {}): Promise<void> {
   await new LeaderHistory(seed, options).run()
 }
 
 class LeaderHistory extends RandomHistory {
-  readonly #serverCount = this.pick([3, 3, 4, 5])
+  readonly #serverCount = this.chance(0.05) ? 10 : this.pick([3, 3, 4, 5])
   readonly #oldShare = this.pick([0, 0, 0.3, 0.7])
-  readonly #hasWanLink = this.chance(0.2)
+  readonly #wanLinks = new Map<VirtualLine, readonly string[]>()
   readonly #calls = new Map<VirtualServer, Call>()
   readonly #down = new Set<VirtualServer>()
   #cutOff = new Set<VirtualServer>()
+  #partitionedAt = 0
   #paused: VirtualServer | undefined
-  readonly #oracle = new TaskOracle(this, (a, b) => this.#areSeparated(a, b))
+  /** When each server last started, resumed, or was reachable again after a partition. */
+  readonly #returnedAt = new Map<VirtualServer, number>()
+  readonly #oracle = new TaskOracle(this, {
+    areSeparated: (a, b) => this.#areSeparated(a, b),
+    mayStepDownLate: (leader, successor) => this.#mayStepDownLate(leader, successor),
+  })
 
   async run(): Promise<void> {
-    if (this.#hasWanLink) this.hub.line(['server3'], { roundTripMs: this.pick([20, 200]) })
+    this.#createSites()
     for (let number = 1; number <= this.#serverCount; number += 1) {
       const log = this.createNodeLog(`server${number}`)
       const [server] = await this.add(1, { channels: [jobs], peers: ['server1', 'server2'], log })
@@ -56,6 +67,7 @@ class LeaderHistory extends RandomHistory {
       () => this.#restart(),
       () => this.#partition(),
       () => this.#pause(),
+      () => this.#expectToOutlastStall(),
       () => this.#offer(this.pick(this.servers)),
       () => this.#loseGossip(),
       () => this.#expectQuickHandoff(),
@@ -77,6 +89,21 @@ class LeaderHistory extends RandomHistory {
     this.#oracle.check()
   }
 
+  /** Leaves the two seeds at the head office, and may move other servers to one or two branches. */
+  #createSites(): void {
+    const branchCount = this.pick([0, 0, 1, 1, 2])
+    if (branchCount === 0) return
+
+    const names = Array.from({ length: this.#serverCount - 2 }, (_, index) => `server${index + 3}`)
+    const farNames = names.filter((name) => name === 'server3' || this.chance(0.7))
+    const branches = Map.groupBy(farNames, () => Math.floor(branchCount * this.random()))
+    for (const branch of branches.values()) {
+      const roundTripMs = this.pick([20, 200])
+      this.log('== branch', branch, { roundTripMs })
+      this.#wanLinks.set(this.hub.line(branch, { roundTripMs }), branch)
+    }
+  }
+
   // The application
 
   async #start(server: VirtualServer): Promise<void> {
@@ -88,6 +115,7 @@ class LeaderHistory extends RandomHistory {
 
     await server.start()
     this.#down.delete(server)
+    this.#returnedAt.set(server, this.now)
     if (this.chance(0.8)) this.#offer(server)
   }
 
@@ -166,6 +194,7 @@ class LeaderHistory extends RandomHistory {
     const names = [...this.#cutOff].map(({ name }) => name)
     this.log('== partition', names)
     this.hub.partition(names)
+    this.#partitionedAt = this.now
     for (const run of this.#oracle.runs) run.wasSeparated = true
 
     await this.pass(6000 * this.random())
@@ -177,6 +206,7 @@ class LeaderHistory extends RandomHistory {
     this.log('== heal')
     for (const run of this.#oracle.runs) run.wasSeparated = true
     this.hub.heal()
+    for (const server of this.#cutOff) this.#returnedAt.set(server, this.now)
     this.#cutOff = new Set()
     if (isLong && this.chance(0.5)) await this.#expectNoInterruption()
   }
@@ -193,6 +223,7 @@ class LeaderHistory extends RandomHistory {
 
     this.log('== resume')
     this.hub.resume(server.name)
+    this.#returnedAt.set(server, this.now)
     this.#paused = undefined
   }
 
@@ -207,6 +238,16 @@ class LeaderHistory extends RandomHistory {
 
   #areSeparated(a: VirtualServer, b: VirtualServer): boolean {
     return this.#cutOff.has(a) !== this.#cutOff.has(b) || this.#paused === a || this.#paused === b
+  }
+
+  /** The reference of `lead` lists these limits. Release 4.0 counts far votes for too long. */
+  #mayStepDownLate(leader: VirtualServer, successor: VirtualServer): boolean {
+    if (this.#paused === leader || leader.release !== createNode) return true
+
+    const isSameSite = this.hub.route(leader.name, successor.name).length === 0
+    const hasJustReturned = (server: VirtualServer): boolean =>
+      this.#returnedAt.get(server)! > this.#partitionedAt - reconnectMs
+    return isSameSite && [leader, successor].some(hasJustReturned)
   }
 
   // Expectations
@@ -224,7 +265,7 @@ class LeaderHistory extends RandomHistory {
 
   /** Waits until exactly one task has run without interruption for a while, or none if none may. */
   async #expectOneTask(): Promise<void> {
-    const deadline = this.now + takeoverTimeoutMs
+    const deadline = this.now + (this.#wanLinks.size > 0 ? wanTakeoverTimeoutMs : takeoverTimeoutMs)
     let stableSince = this.now
     while (this.now < stableSince + 4000) {
       const { startCount } = this.#oracle
@@ -251,12 +292,37 @@ class LeaderHistory extends RandomHistory {
     }
   }
 
-  /** Ends the task in a calm cluster. Its successor must start at once, and have its last write. */
-  async #expectQuickHandoff(): Promise<void> {
-    if (this.#hasWanLink) return
+  async #calmDown(): Promise<void> {
     for (const server of this.#down) await this.#start(server)
     await this.#expectOneTask()
     await this.settle(takeoverTimeoutMs)
+  }
+
+  /** Stalls a WAN link that the leader does not need for its majority. */
+  async #expectToOutlastStall(): Promise<void> {
+    if (this.#wanLinks.size === 0) return
+    await this.#calmDown()
+
+    const [wanLink, branch] = this.pick([...this.#wanLinks])
+    const [run] = this.#oracle.activeRuns
+    if (run === undefined) return
+
+    const isInBranch = branch.includes(run.server.name)
+    const reachedCount = isInBranch ? branch.length : this.#serverCount - branch.length
+    if (2 * reachedCount <= this.#serverCount) return
+
+    this.log('== stall', branch)
+    wanLink.isOut = true
+    await this.pass(5000 * this.random())
+    wanLink.isOut = false
+    await this.pass(5000)
+    if (run.leading.aborted) this.fail(27, `a stall interrupts the task of ${run.server.name}`)
+  }
+
+  /** Ends the task in a calm cluster. Its successor must start at once, and have its last write. */
+  async #expectQuickHandoff(): Promise<void> {
+    if (this.#wanLinks.size > 0) return
+    await this.#calmDown()
 
     const [run] = this.#oracle.activeRuns
     if (run === undefined || this.#findEligible().length < 2) return

@@ -1,6 +1,6 @@
-/** Records the runs of the leader's task, and checks invariant 26 whenever one starts. */
+/** Records the runs of the leader's task, and checks invariants 26 and 28 whenever one starts. */
 import type { VirtualServer } from 'lampfield/testing'
-import type { RandomHistory } from '../generators/random-history.ts'
+import type { RandomHistory, Violation } from '../generators/random-history.ts'
 
 export interface TaskRun {
   readonly server: VirtualServer
@@ -9,16 +9,23 @@ export interface TaskRun {
   wasSeparated: boolean
 }
 
+/** What the history knows about its faults at this moment. */
+export interface Faults {
+  areSeparated(a: VirtualServer, b: VirtualServer): boolean
+  /** Whether one of the documented limits lets a leader notice a partition too late. */
+  mayStepDownLate(leader: VirtualServer, successor: VirtualServer): boolean
+}
+
 export class TaskOracle {
   readonly #runs = new Set<TaskRun>()
   /** The first violation. An error in a task would only reject its call. */
-  #problem: string | undefined
+  #violation: Violation | undefined
   /** How many runs have started. */
   startCount = 0
 
   constructor(
     private readonly history: RandomHistory,
-    private readonly areSeparated: (a: VirtualServer, b: VirtualServer) => boolean,
+    private readonly faults: Faults,
   ) {}
 
   /** The runs that have not ended, including those that are cleaning up. */
@@ -32,11 +39,11 @@ export class TaskOracle {
 
   onStart(run: TaskRun): void {
     for (const other of this.#runs) {
-      const isExcused =
-        this.areSeparated(run.server, other.server) || (other.leading.aborted && other.wasSeparated)
-      if (isExcused) continue
+      const invariant = this.#findViolatedInvariant(run, other)
+      if (invariant === undefined) continue
 
-      this.#problem ??= `${run.server.name} starts the task at ${this.history.now.toFixed(1)} ms, while ${other.server.name} runs it`
+      const problem = `${run.server.name} starts the task at ${this.history.now.toFixed(1)} ms, while ${other.server.name} runs it`
+      this.#violation ??= { invariant, problem }
     }
     this.#runs.add(run)
     this.startCount += 1
@@ -52,6 +59,14 @@ export class TaskOracle {
   }
 
   check(): void {
-    if (this.#problem !== undefined) this.history.fail(26, this.#problem)
+    if (this.#violation === undefined) return
+    this.history.fail(this.#violation.invariant, this.#violation.problem)
+  }
+
+  #findViolatedInvariant({ server }: TaskRun, earlier: TaskRun): number | undefined {
+    const areSeparated = this.faults.areSeparated(server, earlier.server)
+    if (earlier.leading.aborted) return areSeparated || earlier.wasSeparated ? undefined : 26
+    if (!areSeparated) return 26
+    return this.faults.mayStepDownLate(earlier.server, server) ? undefined : 28
   }
 }
