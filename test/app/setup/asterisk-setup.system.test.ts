@@ -6,6 +6,9 @@ import { createNode } from 'lampfield'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { run as runCli } from '../../../src/app/cli/program.ts'
 import { NodeConf } from '../../../src/app/setup/asterisk/inspect/node-conf.ts'
+import { inspectAsterisk } from '../../../src/app/setup/asterisk/inspect/running-asterisk.ts'
+import { markLine } from '../../../src/app/setup/asterisk/marks.ts'
+import { planSetup } from '../../../src/app/setup/asterisk/plan/plan.ts'
 import { ScriptedAsterisk } from '../../support/bridge/scripted-asterisk.ts'
 import { cli, startNode, type CliResult, type DaemonProcess } from '../../support/cli.ts'
 import { atFullLevel } from '../../support/level.ts'
@@ -289,7 +292,7 @@ const corosyncConfig = (...events: readonly string[]): string =>
 describe('asterisk setup while res_corosync is loaded', () => {
   test.each(['device_state', 'mwi'])('warns if the module shares %s', async (event) => {
     const { warnings } = await dryRunWith({ 'console/corosync show config': corosyncConfig(event) })
-    expect(warnings).toMatch(/^warning: .*"noload => res_corosync.so".*"Move each server".*step 2/)
+    expect(warnings).toMatch(/^warning: .*"noload => res_corosync.so".*"Move each server".*step 1/)
   })
 
   test('does not warn if the module runs but shares no states', async () => {
@@ -535,7 +538,7 @@ describe('asterisk setup while SIP publication is configured', () => {
     })
 
     expect(warnings).toContain(`[other] at ${pathTo('etc/old.conf')}:21, [other-states] at`)
-    expect(warnings).toMatch(/^warning: .*"Move each server".*step 2\)\.\n$/)
+    expect(warnings).toMatch(/^warning: .*"Move each server".*step 1\)\.\n$/)
   })
 
   test('ignores its own sections, and publications to a presence server', async () => {
@@ -558,6 +561,28 @@ describe('asterisk setup while SIP publication is configured', () => {
       'mailboxes_out = ^2',
     ])
     expect(warnings).not.toContain('different filters')
+  })
+
+  test('plans none of the filters that it suggests', async () => {
+    const { setup } = makeSite(transport + outboundSection('proxy', 'asterisk-devicestate'))
+    const { out, err } = await setup(['--dry-run'])
+
+    expect(settingsIn(err)).toContain('devices_out = ^$')
+    expect(out).toContain('"mode = bridge"')
+    expect(out).not.toMatch(/(devices|mailboxes)_(in|out)/)
+  })
+
+  test('keeps the lines that the setup of 4.0 wrote', async () => {
+    const { pathTo } = makeSite(transport)
+    const lines = ['mode = bridge', 'devices_out = ^PJSIP/', 'mailboxes_in = ^$', 'follow = dnd']
+    const config = pathTo('etc/lampfield.conf')
+    writeFileSync(config, ['[asterisk]', ...lines.map(markLine), ''].join('\n'))
+
+    const nodeConf = new NodeConf({ config, dataDir: pathTo('data') }, {})
+    const { draft } = await planSetup(await inspectAsterisk(), nodeConf, {
+      boundAddress: undefined,
+    })
+    expect(draft.readText(config)?.split('\n')).toEqual(expect.arrayContaining(lines.map(markLine)))
   })
 
   test('blocks mailboxes if only devices were shared', async () => {

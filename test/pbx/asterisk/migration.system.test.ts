@@ -39,13 +39,6 @@ const dryRun = (server: PbxServer): Promise<string> =>
 
 const setUp = (server: PbxServer): Promise<string> => server.run('lampfield asterisk setup --yes')
 
-/** Moves a server from SIP publication in the order of the guide. Returns the setup's output. */
-async function migrate(server: PbxServer): Promise<string> {
-  const output = await setUp(server)
-  await restartWith(server, '')
-  return output
-}
-
 describe.runIf(canRun)('two servers with SIP publication', () => {
   const lifetime = fileLifetime()
   let writer: PbxServer
@@ -78,12 +71,13 @@ describe.runIf(canRun)('two servers with SIP publication', () => {
 
     // As in the guide, start the reader's daemon before its Asterisk has been migrated.
     await reader.run('systemctl start')
-    const first = await migrate(writer)
+    await restartWith(writer, '')
+    const first = await setUp(writer)
     expect(first).toContain('Lampfield runs on pbx2, but reports no connected Asterisk')
-    expect(first).not.toContain('Hints are shared')
-    expect(await dryRun(writer)).not.toContain('warning')
+    expect(first).not.toMatch(/Hints are shared|warning/)
 
-    expect(await migrate(reader)).toContain('Hints are shared with pbx1.')
+    await restartWith(reader, '')
+    expect(await setUp(reader)).toContain('Hints are shared with pbx1.')
     await expectShared('NOT_INUSE')
     await expectShared('BUSY')
 
@@ -92,22 +86,7 @@ describe.runIf(canRun)('two servers with SIP publication', () => {
     await expectShared('RINGING')
   })
 
-  test('get a suggestion instead of a filter that differs between their peers', async () => {
-    const third =
-      '[third]\ntype = asterisk-publication\ndevice_state = yes\ndevice_state_filter = b\n'
-    const sections = sipPublicationConfig('10.77.0.2').replace(
-      'mailbox_state = yes\n',
-      'device_state_filter = a\n',
-    )
-    await writer.write('/etc/asterisk/old.conf', sections + third)
-    const output = await dryRun(writer)
-
-    expect(output).toMatch(/add the following lines.*\n {2}devices_out = a\|b\n/)
-    expect(output).not.toContain('"devices_out')
-    expect(output).toContain('"mailboxes_out = ^$"')
-  })
-
-  test('keep their filters', async () => {
+  test('keep their filters with the lines that the dry run prints', async () => {
     // Configure different filters for sending and receiving, and accept no mailbox states.
     await usePublication((other) =>
       sipPublicationConfig(other)
@@ -130,12 +109,10 @@ describe.runIf(canRun)('two servers with SIP publication', () => {
     await expectFiltered('INUSE', 1)
 
     for (const server of [writer, reader]) {
-      expect(await migrate(server)).toContain('The setup keeps these limits')
-    }
-    // The filters outlast their sections, also if the setup runs again.
-    for (const server of [writer, reader]) {
+      const lines = (await dryRun(server)).match(/(?<=^ {2})\w+ = .*/gm) ?? []
+      await server.write('/etc/lampfield/lampfield.conf', `[asterisk]\n${lines.join('\n')}\n`)
+      await restartWith(server, '')
       await setUp(server)
-      expect(await dryRun(server)).toMatch(/^No file needs a change/)
     }
     await expectFiltered('BUSY', 2)
 
@@ -144,6 +121,11 @@ describe.runIf(canRun)('two servers with SIP publication', () => {
     await expect.poll(() => reader.run('lampfield get Custom:sent')).toBe('BUSY')
     expect(await reader.run('lampfield get Custom:accepted || true')).not.toContain('BUSY')
 
+    expect(await writer.run('lampfield explain Custom:night')).toMatch(
+      /\n.*"devices_in = lamp\|sent/,
+    )
+    expect(await reader.run('lampfield explain 100@default')).toContain('"mailboxes_out = ^$"')
+
     // The filters also outlast a downgrade, after which the earlier release may ask for its setup.
     await writer.run(example('upgrade.md', 'moved_from'))
     const earlierProgram = await bundleRevision(revisions[lastRelease])
@@ -151,6 +133,23 @@ describe.runIf(canRun)('two servers with SIP publication', () => {
       'No file needs a change.',
     )
   })
+})
+
+test.runIf(canRun)('servers that publish one way to a monitor share their lamps', async (t) => {
+  const toMonitor = `[monitor]
+type = outbound-publish
+server_uri = sip:monitor@127.0.0.1:5999
+event = asterisk-devicestate
+`
+  const publisher = { ...template, files: { ...template.files, 'old.conf': toMonitor } }
+  const [first, second] = toTuple(2, await startPbxServers(t, [publisher, publisher]))
+  const outputs = await Promise.all([setUp(first), setUp(second)])
+  expect(outputs[0]).toContain('Keep those that serve a proxy or a monitor.')
+
+  await first.console('devstate change Custom:door INUSE')
+  await first.run(notifyMailboxCommand(1, 0))
+  await expect.poll(() => second.device('Custom:door')).toBe('INUSE')
+  await expect.poll(() => second.device('MWI:100@default')).toBe('INUSE')
 })
 
 describe.runIf(canRun)('a server with XMPP', () => {

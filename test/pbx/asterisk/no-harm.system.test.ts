@@ -101,10 +101,9 @@ const setups = [
   {
     name: 'a plain Asterisk of an active pair',
     template: plainServer,
-    conf: '',
+    conf: '[asterisk]\nfollow = dnd\n',
     answers: 'y n n',
-    settings: `asterisk devices_in devices_out follow hint_prefix mailbox_storage mailboxes_in
-      mailboxes_out mode parking_slots sip_listen trunk`,
+    settings: 'asterisk hint_prefix mailbox_storage mode parking_slots sip_listen trunk',
   },
   ...atFullLevel({
     name: 'a FreePBX that is a warm spare',

@@ -11,7 +11,7 @@ import type { Pbx } from '../inspect/pbx.ts'
 import { findDirectPublications } from '../inspect/publications.ts'
 import { translateFilters, type TranslatedFilter } from './publication-filters.ts'
 
-const disableStepReference = 'see "Move each server" in the migration guide, step 2'
+const disableStepReference = 'see "Move each server" in the migration guide, step 1'
 const filterStepReference = 'see "Prepare" in the migration guide, step 4'
 
 /**
@@ -26,15 +26,10 @@ export const corosyncMessage =
 
 /**
  * Returns a warning for each older state-sharing mechanism that Asterisk still uses, with
- * instructions for disabling it. `keptFilters` names the filters that the setup writes itself.
+ * instructions for disabling it.
  */
-export async function checkOldMechanisms(
-  pbx: Pbx,
-  nodeConf: NodeConf,
-  keptFilters: readonly string[],
-): Promise<string[]> {
-  const publicationWarnings = checkPublications(pbx, nodeConf, keptFilters)
-  return [...(await checkCorosync(pbx)), ...publicationWarnings, ...checkXmpp(pbx)]
+export async function checkOldMechanisms(pbx: Pbx, nodeConf: NodeConf): Promise<string[]> {
+  return [...(await checkCorosync(pbx)), ...checkPublications(pbx, nodeConf), ...checkXmpp(pbx)]
 }
 
 async function checkCorosync(pbx: Pbx): Promise<string[]> {
@@ -47,35 +42,31 @@ async function checkCorosync(pbx: Pbx): Promise<string[]> {
   return [`${corosyncMessage} ${remedy}, and restart Asterisk (${disableStepReference}).`]
 }
 
-function checkPublications(pbx: Pbx, nodeConf: NodeConf, keptFilters: readonly string[]): string[] {
+function checkPublications(pbx: Pbx, nodeConf: NodeConf): string[] {
   const publications = findDirectPublications(pbx, nodeConf.settings.name)
   const sections = [...publications.inbound, ...publications.outbound]
   if (sections.length === 0) return []
 
   return [
-    `Asterisk shares states by SIP publication: ${formatSectionList(sections)}. Remove these sections ` +
+    `Asterisk shares states by SIP publication: ${formatSectionList(sections)}. Keep those ` +
+      'that serve a proxy or a monitor. If Lampfield replaces them, remove these sections ' +
       `and their inbound-publication sections, and restart Asterisk (${disableStepReference}).`,
-    ...describeFilters(translateFilters(publications), nodeConf, keptFilters),
+    ...describeFilters(translateFilters(publications), nodeConf),
   ]
 }
 
-function describeFilters(
-  filters: readonly TranslatedFilter[],
-  nodeConf: NodeConf,
-  keptFilters: readonly string[],
-): string[] {
-  const isKept = ({ setting }: TranslatedFilter): boolean => keptFilters.includes(setting)
-  const warnings = [
-    ...listFilters(
-      filters.filter(isKept),
-      'The setup keeps these limits with the following lines, so run it before you remove the sections',
-    ),
-    ...listFilters(
-      filters.filter((filter) => !isKept(filter)),
-      `To keep these limits, add the following lines to [asterisk] of ${nodeConf.file} before you ` +
-        `remove the sections (${filterStepReference})`,
-    ),
-  ]
+function describeFilters(filters: readonly TranslatedFilter[], nodeConf: NodeConf): string[] {
+  const warnings: string[] = []
+
+  const lines = filters.flatMap(({ setting, pattern }) =>
+    pattern === undefined ? [] : `  ${formatSetting(setting, pattern)}`,
+  )
+  if (lines.length > 0) {
+    const advice =
+      'The publications share only some states. If Lampfield replaces them, and should share no more, ' +
+      `add the following lines to [asterisk] of ${nodeConf.file} before you remove the sections (${filterStepReference}):`
+    warnings.push([advice, ...lines].join('\n'))
+  }
 
   const widenedSettings = filters
     .filter(({ differsByPeer }) => differsByPeer)
@@ -88,14 +79,6 @@ function describeFilters(
     )
   }
   return warnings
-}
-
-function listFilters(filters: readonly TranslatedFilter[], advice: string): string[] {
-  const lines = filters.flatMap(({ setting, pattern }) =>
-    pattern === undefined ? [] : `  ${formatSetting(setting, pattern)}`,
-  )
-  if (lines.length === 0) return []
-  return [[`The publications share only some states. ${advice}:`, ...lines].join('\n')]
 }
 
 function checkXmpp(pbx: Pbx): string[] {

@@ -1,7 +1,7 @@
 /**
  * Helps to migrate Asterisk servers that publish states directly to each other over SIP. Their
  * filters in pjsip.conf are translated into Lampfield settings, which `lampfield asterisk setup`
- * writes, or suggests to the administrator.
+ * suggests to the administrator.
  *
  * "In" and "out" are from the node's point of view: `devices_in` filters states from Asterisk to
  * the node, and `devices_out` filters states from the node to Asterisk.
@@ -10,19 +10,9 @@ import { decodeUnicode } from '../../../../engine/model/text.ts'
 import { isTrue, findVariable, type Section } from '../inspect/asterisk-conf.ts'
 import { publicationEvents, type DirectPublications } from '../inspect/publications.ts'
 
-/** The names of the filters in lampfield.conf, with their fields in `AsteriskSettings`. */
-export const filterFields = {
-  devices_in: 'devicesIn',
-  devices_out: 'devicesOut',
-  mailboxes_in: 'mailboxesIn',
-  mailboxes_out: 'mailboxesOut',
-} as const
-
-export type FilterSetting = keyof typeof filterFields
-
 export interface TranslatedFilter {
   /** Name of the setting in the [asterisk] section of lampfield.conf, such as `devices_in`. */
-  readonly setting: FilterSetting
+  readonly setting: string
   /**
    * The setting's value: a regular expression for device or mailbox names. Undefined if all states
    * should pass.
@@ -46,7 +36,6 @@ const stateKinds = [
 
 export function translateFilters(publications: DirectPublications): TranslatedFilter[] {
   const { inbound, outbound, isComplete } = publications
-  if (inbound.length === 0 && outbound.length === 0) return []
 
   return stateKinds.flatMap(({ kind, option }) => {
     const publishedFilters = outbound
@@ -76,7 +65,7 @@ function readFilter(section: Section, option: string): string {
 }
 
 function mergeFilters(
-  setting: FilterSetting,
+  setting: string,
   filters: readonly string[],
   { isComplete }: Pick<DirectPublications, 'isComplete'>,
 ): TranslatedFilter {
