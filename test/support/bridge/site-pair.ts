@@ -2,6 +2,7 @@ import type { AsteriskSettings } from '../../../src/pbx/bridge/settings.ts'
 import type { NodeOptions } from '../../../src/pbx/node.ts'
 import type { VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
 import { startVirtualCluster } from '../virtual-cluster.ts'
+import type { ScriptedAsteriskOptions } from './scripted-asterisk.ts'
 import { VirtualSite } from './virtual-site.ts'
 
 /**
@@ -11,11 +12,15 @@ import { VirtualSite } from './virtual-site.ts'
 export async function startSitePair(
   options?: NodeOptions,
   settings?: Partial<AsteriskSettings>,
+  asteriskOptions?: ScriptedAsteriskOptions,
 ): Promise<[VirtualCluster, VirtualSite, VirtualSite]> {
   const [cluster, first, second] = await startVirtualCluster(2, options)
   for (const server of [first, second]) await server.stop()
 
-  const sites = [new VirtualSite(first, settings), new VirtualSite(second, settings)] as const
+  const sites = [
+    new VirtualSite(first, settings, asteriskOptions),
+    new VirtualSite(second, settings, asteriskOptions),
+  ] as const
   for (const site of sites) {
     await site.asterisk.start()
     await site.startNode()
