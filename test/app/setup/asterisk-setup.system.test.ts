@@ -5,9 +5,11 @@ import { join } from 'node:path'
 import { createNode } from 'lampfield'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { run as runCli } from '../../../src/app/cli/program.ts'
+import { readMailboxes } from '../../../src/app/setup/asterisk/inspect/mailboxes.ts'
 import { NodeConf } from '../../../src/app/setup/asterisk/inspect/node-conf.ts'
 import { inspectAsterisk } from '../../../src/app/setup/asterisk/inspect/running-asterisk.ts'
 import { markLine } from '../../../src/app/setup/asterisk/marks.ts'
+import { ConfigEditor } from '../../../src/app/setup/asterisk/plan/config-editor.ts'
 import { planSetup } from '../../../src/app/setup/asterisk/plan/plan.ts'
 import { ScriptedAsterisk } from '../../support/bridge/scripted-asterisk.ts'
 import { cli, startNode, type CliResult, type DaemonProcess } from '../../support/cli.ts'
@@ -631,6 +633,32 @@ outbound-publish=realtime,ps_outbound_publishes\n`,
 
     const { devicesOut } = new NodeConf({ config }, {}).settings
     expect([devicesOut?.test(passes), devicesOut?.test(fails)]).toEqual([true, false])
+  })
+})
+
+describe('the mailboxes with which the setup looks for a spare', () => {
+  const usersListing = `Context    Mbox  User                      Zone       NewMsg
+default    300   Front Desk 2                              0
+a-long-context 123456                           eastern        12
+2 voicemail users configured.`
+  const listed = ['300@default', '123456@a-long-context']
+
+  test.for([
+    ['voicemail.conf', '[default]\n100 => 0000,Ann\n', ['100@default']],
+    ['voicemail.conf', '#exec /usr/bin/print-mailboxes\n', listed],
+    ['users.conf', '[300]\nhasvoicemail = yes\n', listed],
+    ['extconfig.conf', '[settings]\nvoicemail.conf => odbc,pbx\n', listed],
+    ['extconfig.conf', '[settings]\nvoicemail => odbc,pbx\n', ['400@sales']],
+  ] as const)('are found if %s has %j', async ([file, content, mailboxes]) => {
+    const { pathTo } = makeSite(transport)
+    const reply = (command: string, text: string): void =>
+      writeFileSync(pathTo(`replies/${command}`), `cat <<END\n${text}\nEND\n`)
+    writeFileSync(pathTo(`etc/${file}`), content)
+    reply('voicemail show users', usersListing)
+    reply('voicemail show users for sales', '=== Mailbox ...\n=== ==> mailbox: 400\n')
+
+    const { pbx } = new ConfigEditor(await inspectAsterisk())
+    expect(await readMailboxes(pbx, async () => ['default', 'sales'])).toEqual(mailboxes)
   })
 })
 
