@@ -5,9 +5,11 @@
 import { allSettledOrAborted } from '../../engine/basics/abort.ts'
 import type { Log } from '../../engine/basics/log.ts'
 import type { Node } from '../../engine/node/node.ts'
+import { asteriskStateOf } from '../../pbx/bridge/problems.ts'
 import { eventChannelNames } from '../../pbx/states/built-in-channels.ts'
 import { messageOf } from '../../engine/model/error.ts'
 import { createGlobMatcher } from '../../engine/model/name.ts'
+import type { MemberView } from '../../engine/model/views.ts'
 import type { Settings } from './configuration/settings.ts'
 import type { HookRunner } from './hook-runner.ts'
 import { HookStates } from './hook-states.ts'
@@ -16,6 +18,12 @@ import { HookStates } from './hook-states.ts'
  * Maximum number of keys with a change waiting for the hook. Changes to further keys are dropped.
  */
 const maxPendingChanges = 10_000
+
+/**
+ * How long after a start the hook waits for the states of other servers that may be booting too.
+ * After a power cut, servers return in any order.
+ */
+const bootWaitMs = 60_000
 
 interface PendingChange {
   readonly before: string
@@ -56,7 +64,7 @@ export class ChangeHook {
   >()
   /**
    * The keys that had a state before the start, and have none since. The local Asterisk may yet
-   * report them, because after a reboot it can start later than the node.
+   * report them, because after a reboot it can start later than the node. So can another server.
    */
   readonly #missing = new Set<string>()
   #phase: HookPhase = 'created'
@@ -131,7 +139,9 @@ export class ChangeHook {
     if (this.#isEnabled) this.#compareWithSavedStates()
     else this.#states.reset(undefined)
 
-    if (this.#missing.size > 0) await waitForAsterisk?.()
+    if (this.#missing.size > 0) {
+      await Promise.all([waitForAsterisk?.(), this.#waitForBootingServers()])
+    }
     if (this.#phase !== 'running') return
 
     this.#enqueueDifferences(Array.from(this.#missing, (id) => [id, '']))
@@ -163,6 +173,20 @@ export class ChangeHook {
 
   get #isEnabled(): boolean {
     return this.#settings?.onChange !== undefined
+  }
+
+  /** The wait outlasts the return of a server's node, because its Asterisk may start later. */
+  async #waitForBootingServers(): Promise<void> {
+    const { node } = this
+    const isBooting = (member: MemberView): boolean =>
+      member.status !== 'self' && asteriskStateOf(member) === 'booting'
+    if (node.internals.missingServers().length === 0 && !node.members().some(isBooting)) return
+
+    try {
+      await node.until(() => this.#missing.size === 0, { signal: AbortSignal.timeout(bootWaitMs) })
+    } catch (error) {
+      this.log.debug(`on_change no longer waits for other servers: ${messageOf(error)}`)
+    }
   }
 
   #compareWithSavedStates(): void {
