@@ -161,6 +161,8 @@ const table = {
     key: keys.channel,
     query: (s) => s.KeysQuery,
     response: (s) => s.listOf(s.KeyView),
+    timeoutMs: clusterTimeoutMs,
+    awaitsJoin: true,
   },
   listEntries: {
     method: 'GET',
@@ -192,6 +194,8 @@ const table = {
     summary: 'The cluster state of all devices',
     query: (s) => s.DeviceStatesQuery,
     response: (s) => s.listOf(s.DeviceState),
+    timeoutMs: clusterTimeoutMs,
+    awaitsJoin: true,
   },
   getDeviceState: {
     method: 'GET',
@@ -199,6 +203,8 @@ const table = {
     summary: 'The cluster state of a device',
     key: keys.device,
     response: (s) => s.DeviceState,
+    timeoutMs: clusterTimeoutMs,
+    awaitsJoin: true,
   },
   setDeviceState: {
     method: 'PUT',
@@ -220,6 +226,8 @@ const table = {
     path: `${apiRoot}/mailboxes`,
     summary: 'The message counts of all mailboxes',
     response: (s) => s.listOf(s.Mailbox),
+    timeoutMs: clusterTimeoutMs,
+    awaitsJoin: true,
   },
   getMailbox: {
     method: 'GET',
@@ -227,6 +235,8 @@ const table = {
     summary: 'The message counts of a mailbox',
     key: keys.mailbox,
     response: (s) => s.Mailbox,
+    timeoutMs: clusterTimeoutMs,
+    awaitsJoin: true,
   },
   setMailbox: {
     method: 'PUT',

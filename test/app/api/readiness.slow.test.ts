@@ -1,6 +1,10 @@
-/** Tests `/readyz` on real nodes whose cluster keys or names differ, as after a faulty rollout. */
+/**
+ * Tests `/readyz` and the commands on real nodes that lack the states of their cluster, because they
+ * have just started, or because their cluster keys or names differ.
+ */
 import { once } from 'node:events'
-import { createServer, type AddressInfo } from 'node:net'
+import { connect, createServer, type AddressInfo } from 'node:net'
+import { pipeline } from 'node:stream'
 import { describe, expect, test } from 'vitest'
 import type { NodeOptions } from '../../../src/index.ts'
 import { cli } from '../../support/cli.ts'
@@ -32,6 +36,64 @@ async function statusesUntilKeyAlarm(served: NodeWithApi): Promise<number[]> {
   })
   return [...statuses]
 }
+
+describe.concurrent('a node that has not had its first sync', () => {
+  /** Returns a proxy for a node, which holds all connections back until `open` is called. */
+  async function startGate(served: NodeWithApi) {
+    const { promise: opened, resolve: open } = Promise.withResolvers<void>()
+    const port = Number(served.node.addresses()[0]!.split('/')[4])
+    const proxy = createServer(async (socket) => {
+      socket.on('error', () => socket.destroy())
+      await opened
+      pipeline(socket, connect(port, '127.0.0.1'), socket, () => socket.destroy())
+    })
+    await once(proxy.listen(0, '127.0.0.1'), 'listening')
+    const address = `127.0.0.1:${(proxy.address() as AddressInfo).port}`
+    return { address, open, [Symbol.dispose]: () => void proxy.close() }
+  }
+
+  test('lets commands wait for the states of the others, but not for its own', async () => {
+    await using old = await start('old', {})
+    await old.node.set('device_state', 'Custom:door', 'INUSE')
+    await old.node.set('mwi', '100@default', { newMessages: 7, oldMessages: 0 })
+    await old.node.set('shared_db', 'desk/1', 'Ann')
+    await until(() => old.node.hasJoined())
+    using gate = await startGate(old)
+    await using added = await start('new', { peers: [gate.address] })
+    const outputOf = async (line: string): Promise<string> =>
+      (await cli([...line.split(' '), '--data-dir', added.directory])).out
+
+    const expectedOutputs = {
+      'list shared_db': 'Ann',
+      'list device_state': 'INUSE',
+      devices: 'INUSE',
+      'devices --server old': 'INUSE',
+      'get Custom:door': 'INUSE',
+      hints: 'InUse',
+      mailboxes: '100@default',
+      'mwi get 100': '7 new',
+    }
+    const outputs = Object.keys(expectedOutputs).map(outputOf)
+    await outputOf('set Custom:own BUSY')
+    expect(await outputOf('get Custom:own')).toBe('BUSY\n')
+    expect(added.node.hasJoined()).toBe(false)
+    gate.open()
+
+    expect(await Promise.all(outputs)).toEqual(
+      Object.values(expectedOutputs).map((text) => expect.stringContaining(text)),
+    )
+  })
+
+  test('lists its own lamps once it has given up on a peer that refuses it', async () => {
+    await using old = await start('old', { clusterKey: oldKey })
+    await using added = await start('new', { clusterKey: newKey, peers: addressesOf(old) })
+    const run = (...args: string[]) => cli([...args, '--data-dir', added.directory])
+    await added.node.set('device_state', 'Custom:door', 'INUSE')
+
+    expect((await run('devices')).out).toContain('INUSE')
+    expect((await run('list', 'shared_db')).err).toContain('refuses its cluster key')
+  })
+})
 
 describe.concurrent('/readyz', () => {
   test('fails with the reason while a peer refuses the key, until the node has synced', async () => {

@@ -8,6 +8,7 @@ import { findDuplicatePhonesWarning } from '../inspection/duplicate-phones.ts'
 import { collectEntries } from '../inspection/read-entries.ts'
 import type * as schemas from '../schemas.ts'
 import { resolveKey, notFoundError, type Handlers, type RouteDependencies } from './route.ts'
+import { createClientSignal, untilLampsReadable, untilReadable } from './waits.ts'
 
 /**
  * Returns whether a channel should appear in the API's lists of channels. Only `shared_db`, which
@@ -29,7 +30,11 @@ export function channelHandlers({ node, history, daemon }: RouteDependencies) {
         ({ channel, deletions = 0 }) => deletions > 0 || isChannelListed(node, channel),
       ),
 
-    async listKeys({ params: { '*': channel }, query: { pattern } }) {
+    async listKeys({ params: { '*': channel }, query: { pattern } }, reply) {
+      const hasLamps = findBuiltInChannel(channel)?.isAsteriskEvent === true
+      if (hasLamps) await untilLampsReadable(node, createClientSignal(reply))
+      else await untilReadable(node, createClientSignal(reply))
+
       const values = node.list(channel, pattern)
       if (findBuiltInChannel(channel) !== undefined) return values
 

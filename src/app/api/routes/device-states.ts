@@ -8,10 +8,12 @@ import { nameErrorMessage } from '../../../engine/model/name.ts'
 import { normalizeDeviceName } from '../../../pbx/states/device-name.ts'
 import { parseDeviceState } from '../../../pbx/states/device-state.ts'
 import { resolveKey, notFoundError, type Handlers, type RouteDependencies } from './route.ts'
+import { createClientSignal, untilLampsReadable } from './waits.ts'
 
 export function deviceStateHandlers({ node }: RouteDependencies) {
   return {
-    listDeviceStates({ query: { pattern = '*' } }) {
+    async listDeviceStates({ query: { pattern = '*' } }, reply) {
+      await untilLampsReadable(node, createClientSignal(reply))
       const exactMatches = node.list('device_state', pattern)
       const matches =
         exactMatches.length > 0
@@ -20,8 +22,12 @@ export function deviceStateHandlers({ node }: RouteDependencies) {
       return matches.map(({ key, value }) => ({ name: key, state: value }))
     },
 
-    getDeviceState({ params }) {
-      const name = resolveKey(node, 'device_state', params['*'])
+    async getDeviceState({ params }, reply) {
+      const resolveName = (): string => resolveKey(node, 'device_state', params['*'])
+      const isKnown = (): boolean => node.get('device_state', resolveName()) !== undefined
+      await untilLampsReadable(node, createClientSignal(reply), isKnown)
+
+      const name = resolveName()
       // As in Asterisk, a device that has no state is reported as INVALID.
       return { name, state: node.get('device_state', name) ?? 'INVALID' }
     },

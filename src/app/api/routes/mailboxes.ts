@@ -5,6 +5,7 @@
 import { parseMailbox, type MailboxCounts } from '../../../pbx/states/mailbox.ts'
 import type * as schemas from '../schemas.ts'
 import { notFoundError, type Handlers, type RouteDependencies } from './route.ts'
+import { createClientSignal, untilLampsReadable } from './waits.ts'
 
 const toMailboxResponse = (
   name: string,
@@ -17,10 +18,16 @@ const toMailboxResponse = (
 
 export function mailboxHandlers({ node }: RouteDependencies) {
   return {
-    listMailboxes: () => node.list('mwi').map(({ key, value }) => toMailboxResponse(key, value)),
+    async listMailboxes(_request, reply) {
+      await untilLampsReadable(node, createClientSignal(reply))
+      return node.list('mwi').map(({ key, value }) => toMailboxResponse(key, value))
+    },
 
-    getMailbox({ params }) {
+    async getMailbox({ params }, reply) {
       const name = parseMailbox(params['*'])
+      const isKnown = (): boolean => node.get('mwi', name) !== undefined
+      await untilLampsReadable(node, createClientSignal(reply), isKnown)
+
       const counts = node.get('mwi', name)
       if (counts !== undefined) return toMailboxResponse(name, counts)
       throw notFoundError(`no server reports the mailbox ${name}`)

@@ -1,7 +1,7 @@
 /**
  * Helpers that delay an HTTP request until a starting node has synced with its cluster, or can at
- * least serve reads. Before that the node may have only some of the keys, so a backup or a deletion
- * would be silently incomplete.
+ * least serve reads. Before that the node may have only some of the keys, so a listing, a backup or a
+ * deletion would be silently incomplete.
  */
 import type { FastifyReply } from 'fastify'
 import type { Node } from '../../../engine/node/node.ts'
@@ -25,7 +25,7 @@ export function createClientSignal({ raw }: FastifyReply): AbortSignal {
 }
 
 export function untilJoined(node: Node, clientSignal: AbortSignal): Promise<void> {
-  return waitFor(node, clientSignal, () => node.hasJoined())
+  return waitForValues(node, clientSignal, () => node.hasJoined())
 }
 
 /**
@@ -33,13 +33,38 @@ export function untilJoined(node: Node, clientSignal: AbortSignal): Promise<void
  * waiting for a server at another site and has restored its values from disk.
  */
 export function untilReadable(node: Node, clientSignal: AbortSignal): Promise<void> {
-  return waitFor(node, clientSignal, () => node.internals.readiness.isReadable)
+  return waitForValues(node, clientSignal, () => node.internals.readiness.isReadable)
+}
+
+/**
+ * Like `untilReadable`, for device states and mailboxes. A node that has given up on its cluster
+ * still serves its lamps, so their states can be read too. `isKnown` ends the wait for a single key.
+ */
+export async function untilLampsReadable(
+  node: Node,
+  clientSignal: AbortSignal,
+  isKnown: () => boolean = () => false,
+): Promise<void> {
+  await waitFor(node, clientSignal, () => isKnown() || node.internals.readiness.isReadable)
+}
+
+async function waitForValues(
+  node: Node,
+  signal: AbortSignal,
+  isReady: () => boolean,
+): Promise<void> {
+  await waitFor(
+    node,
+    signal,
+    () => isReady() && node.internals.readiness.completeness !== 'unknown',
+  )
+  assertHasValues(node)
 }
 
 async function waitFor(node: Node, signal: AbortSignal, isReady: () => boolean): Promise<void> {
   const startedAt = performance.now()
   const checkReady = (): boolean => {
-    if (isReady() && node.internals.readiness.completeness !== 'unknown') return true
+    if (isReady()) return true
     if (performance.now() - startedAt < joinTimeoutMs) return false
 
     const { waitingFor = 'a configured peer to respond' } = node.internals.readiness
@@ -47,7 +72,6 @@ async function waitFor(node: Node, signal: AbortSignal, isReady: () => boolean):
     throw new LampfieldError('not-running', message)
   }
   await node.until(checkReady, { signal })
-  assertHasValues(node)
 }
 
 /** Throws if the node knows that it lacks the values of its cluster. */

@@ -80,6 +80,7 @@ export const consoleCommands: readonly ConsoleCommand[] = [
     usage: 'core show hints',
     help: 'Show dialplan hints',
     async run(client) {
+      await client.untilDevicesKnown()
       const hints = await client.request('listHints')
       if (hints.length === 0) return ['There are no registered dialplan hints']
       return [
@@ -95,6 +96,7 @@ export const consoleCommands: readonly ConsoleCommand[] = [
     usage: 'core show hint <exten>',
     help: 'Show dialplan hint',
     async run(client, [extension = '']) {
+      await client.untilDevicesKnown()
       const found = (await client.request('listHints')).filter((hint) =>
         hint.extension.toLowerCase().startsWith(extension.toLowerCase()),
       )

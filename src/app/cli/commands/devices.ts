@@ -125,7 +125,10 @@ export const deviceCommands: readonly Command[] = [
     usage: 'hints',
     summary: 'List hints and their states',
     help: 'Lists extensions with their devices, and what phones show for them.',
-    request: ({ client }) => client.request('listHints'),
+    async request({ client }) {
+      await client.untilDevicesKnown()
+      return client.request('listHints')
+    },
     show: (hints, output) =>
       hints.length === 0
         ? 'there are no hints: "lampfield config sample" shows how to write them'
@@ -176,6 +179,7 @@ async function fetchReportedDevices(
   pattern: string | undefined,
   client: ApiClient,
 ): Promise<ReportedDevice[]> {
+  await client.untilDevicesKnown()
   const entries = await client.request('listEntries', { query: { server, pattern } })
   return entries.map(({ key, value, time, status }) => ({
     name: key,
