@@ -33,7 +33,7 @@ import { valueCommands } from './commands/values.ts'
 import { version } from './release.ts'
 import { readDataDirectory, allSettings } from '../daemon/configuration/configuration.ts'
 import { delayRestart, isJournalStream, withJournalPriority } from '../daemon/systemd.ts'
-import type { Terminal } from '../user-io/terminal.ts'
+import { printWarning, type Terminal } from '../user-io/terminal.ts'
 import { isWindows } from '../user-io/platform.ts'
 
 /**
@@ -164,6 +164,7 @@ export async function run(args: readonly string[], terminal: Terminal): Promise<
   const parser = createParser(terminal, commandsFor(args), async (command, subcommand) => {
     const context = createCommandContext(subcommand, terminal)
     assertCommandCanRun(command, context)
+    warnAboutIgnoredFlags(context)
     isSuccess = (await command.run(context)) !== false
   })
   try {
@@ -226,6 +227,14 @@ function assertCommandCanRun(
   }
   if (insteadOnWindows !== undefined && isWindows()) {
     throw new CommandError(`this command needs Linux: ${insteadOnWindows}`)
+  }
+}
+
+/** A warning is enough, because a script may pass the same flags to all of its commands. */
+function warnAboutIgnoredFlags({ options, terminal }: CommandContext): void {
+  if (options.tokenFile !== undefined && options.node === undefined) {
+    const remedy = "to set a node's own token, use http_token_file"
+    printWarning(terminal, `--token-file has no effect without --node: ${remedy}`)
   }
 }
 

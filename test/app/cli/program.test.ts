@@ -71,6 +71,15 @@ describe('config check', () => {
     },
   )
 
+  test('checks the directory that --data-dir names', async () => {
+    const file = join(directory, 'empty.conf')
+    writeFileSync(file, '')
+    expect(await cli(['config', 'check', file, '--data-dir', file])).toMatchObject({
+      code: 1,
+      out: expect.stringContaining(`${file} is not a directory`),
+    })
+  })
+
   test('accepts the sample', async () => {
     const file = join(directory, 'lampfield.conf')
     writeFileSync(file, (await cli(['config', 'sample'])).out)
@@ -146,6 +155,13 @@ describe('the command line', () => {
       out: '',
       err: 'lampfield: "systemd" works on this machine only: leave out --node\n',
     })
+  })
+
+  test.for([
+    [['config', 'sample', '--token-file', 'token'], '--token-file has no effect without --node'],
+    [['systemd', '--data-dir', '/srv/lampfield'], 'the unit does not use --data-dir'],
+  ] as const)('warns that %j ignores its flag', async ([args, warning]) => {
+    expect(await cli([...args])).toMatchObject({ code: 0, err: expect.stringContaining(warning) })
   })
 
   test('reports a --node that is unreachable', async () => {

@@ -29,9 +29,9 @@ export const configCommands: readonly Command[] = [
     help: 'Reports the errors in a configuration file, and exits with 1 if there are any. Errors include settings that the node would reject or disable when it starts on this machine. Only the first 20 are printed, unless you use --json. The file can also be an old ais.conf or res_corosync.conf.',
     options: { '--json': 'print JSON' },
     examples: ['config check', 'config check /etc/asterisk/res_corosync.conf'],
-    async run({ args: [file], options: { json }, terminal: { env, stdout } }) {
+    async run({ args: [file], options: { json, dataDir }, terminal: { env, stdout } }) {
       const { findMoveProblems, findStartErrors } = await import('./on-demand.ts')
-      const configuration = readConfiguration({ config: file }, env)
+      const configuration = readConfiguration({ config: file, dataDir }, env)
       const move = await findMoveProblems(configuration)
       const warnings = configuration.warnings.concat(move.warnings ?? [])
       const errors = configuration.errors.concat(

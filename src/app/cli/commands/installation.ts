@@ -131,10 +131,16 @@ export const installationCommands: readonly Command[] = [
       '--user <name>': 'the user that the service runs as (default: lampfield)',
     },
     examples: ['systemd > /etc/systemd/system/lampfield.service'],
-    async run({ options: { config, user = 'lampfield' }, terminal }) {
+    async run({ options: { config, dataDir, user = 'lampfield' }, terminal }) {
       terminal.stdout.write(
         formatSystemdUnit(user, config === undefined ? undefined : resolve(config)),
       )
+
+      if (dataDir !== undefined) {
+        const remedy =
+          'set data_dir in the configuration file, and add it to ReadWritePaths= of the unit'
+        printWarning(terminal, `the unit does not use --data-dir: ${remedy}`)
+      }
 
       const warning = unitAccessWarning(user)
       if (warning !== undefined) printWarning(terminal, warning)
