@@ -35,7 +35,9 @@ describe.runIf(hasPrerequisites('root', 'ip', 'unshare', 'mount'))('a new cluste
       const check = await failureOf(machine, `cd /var; ${example('security.md', 'cat new.key')}`)
       expect(check.code).toBe(1)
 
-      const [line] = /^moved_from = .*/m.exec(check.stdout)!
+      const [line, fingerprint] = /^moved_from = (.*)/m.exec(check.stdout)!
+      expect(check.stdout).toContain(`LAMPFIELD_MOVED_FROM=${fingerprint}`)
+      await machine.run(`LAMPFIELD_MOVED_FROM=${fingerprint} lampfield config check`)
       await machine.run(`echo '${line}' >>/etc/lampfield/lampfield.conf; lampfield config check`)
     }
     await Promise.all(others.map((machine) => machine.run('systemctl restart lampfield')))
