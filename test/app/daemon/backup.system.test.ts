@@ -17,7 +17,7 @@ const importOldestExport = example('backup.md', 'db import /var').replace(
 )
 
 const backUp = example('backup.md', 'lampfield backup "')
-const restore = example('backup.md', '-xzf /var/backups/lampfield.tar.gz')
+const restore = example('backup.md', 'tar -C / -xzf')
 
 describe("the manual's page on backup", () => {
   test.runIf(hasPrerequisites('root', 'ip', 'unshare', 'mount', 'tar'))(
@@ -66,6 +66,31 @@ lampfield keygen /var/lib/lampfield/.lampfield.key`)
       await pbx1.run(importOldestExport.replace(' desk', ''))
       await pbx2.untilValuesAre(saved)
       expect(await pbx2.run(listStates)).toBe('[]\n[]\n')
+    },
+  )
+
+  test.runIf(hasPrerequisites('root', 'ip', 'unshare', 'mount', 'tar'))(
+    'reads a deleted value from an archive, unnoticed by the cluster',
+    async (t) => {
+      const machines = new Lan(t, 2).hosts.map((host) => new Machine(t, host))
+      const [pbx1, pbx2] = toTuple(2, machines)
+      await startCluster(pbx1, pbx2)
+      await pbx2.run('lampfield db put desk 1 007')
+      await pbx1.untilValuesAre({ 'desk/1': '007' })
+      await pbx1.run(`${backUp}\nlampfield db del desk 1; lampfield set Custom:door INUSE`)
+      await pbx2.untilValuesAre({})
+
+      const printPastEvents = 'lampfield explain Custom:door --since 1h --json'
+      const eventsOn = async (machine: Machine): Promise<unknown> =>
+        JSON.parse(await machine.run(printPastEvents)).history.events
+      const eventsBefore = await eventsOn(pbx2)
+      expect(await pbx1.run(example('backup.md', 'unshare --net'))).toMatch(
+        /^\ufeffkey,value,expires\s+desk\/1,\S*007/,
+      )
+
+      expect(eventsBefore).not.toEqual([])
+      expect(await eventsOn(pbx2)).toEqual(eventsBefore)
+      await pbx1.untilValuesAre({})
     },
   )
 
