@@ -18,6 +18,7 @@ export type Finding =
   | { readonly kind: 'relayed' }
   | { readonly kind: 'only-found' }
   | { readonly kind: 'no-answer'; readonly error: string }
+  | { readonly kind: 'timeout' }
   | { readonly kind: 'inactive-there'; readonly server: string }
   /**
    * The other server ignores this node's entries, because storing them would exceed that server's
@@ -78,6 +79,8 @@ export function describeFinding(finding: Finding, wording: Wording): string {
       return 'it was discovered, and its states have not arrived yet'
     case 'no-answer':
       return `it does not answer this node: ${finding.error}`
+    case 'timeout':
+      return 'it has not answered in time. If a server or the link is busy, run the check again later'
     case 'inactive-there':
       return `it ignores the states of ${finding.server}`
     case 'over-limit':
