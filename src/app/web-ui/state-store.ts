@@ -178,6 +178,7 @@ export class StateStore {
     const state = this.#statesByChannel.get(channel)
     const keyState = state?.get(key)
     if (keyState !== undefined) state!.set(key, { ...keyState, by: owner })
+    if (channel === 'shared_db') this.valuesRevision += 1
   }
 
   #recordRemoval(device: string, lampState: KeyState, lastKnownAt: number): void {

@@ -5,12 +5,14 @@
 import { Telemetry } from '../basics/telemetry.ts'
 import { lastWriteOf, ownerOf, serverNameOf, type LastWrite } from '../inspection/entries.ts'
 import { isCaughtUpWithAll } from '../inspection/members.ts'
+import type { LongStall } from '../membership/liveness/failure-detector.ts'
 import { adoptedRuleOf } from '../model/adopted-rule.ts'
-import type { ChannelReference } from '../model/channel.ts'
+import { isLasting, type ChannelReference } from '../model/channel.ts'
 import type { ClusterState } from '../model/cluster-state.ts'
 import { forgettingWriterOf } from '../model/crdt/version.ts'
 import type { EntityId } from '../model/entity-id.ts'
 import { isUncombined } from '../model/reader-channel.ts'
+import type { CheckReport } from '../model/views.ts'
 import type { Settings } from '../options.ts'
 import type { Engine } from '../runtime/engine.ts'
 import type { Lifecycle } from '../runtime/lifecycle.ts'
@@ -56,9 +58,13 @@ export class NodeInternals {
     return isCaughtUpWithAll(this.#engine.inspected)
   }
 
-  /** Whether the process has just had a long stall, and is still fetching what it has missed. */
-  get isRecoveringFromStall(): boolean {
-    return !this.#engine.inspected.detector.isCaughtUp
+  get longStalls(): readonly LongStall[] {
+    return this.#engine.inspected.detector.longStalls
+  }
+
+  /** Like `Node.check`, but names the servers that have not answered within `timeoutMs`. */
+  async checkWithin(timeoutMs: number): Promise<CheckReport> {
+    return (await this.#engine.check(undefined, timeoutMs)).report
   }
 
   /**
@@ -107,6 +113,10 @@ export class NodeInternals {
   isUncombined(channel: string, key: string): boolean {
     const configured = this.#deps.settings.channels.get(channel)
     return configured !== undefined && isUncombined(configured.channel, key)
+  }
+
+  isLasting(channel: string, key: string): boolean {
+    return isLasting(this.#deps.requireSubscribedState(channel).channel, key)
   }
 
   /** Returns the server whose entry decides that a key has this value, if there is one. */

@@ -69,6 +69,62 @@ test.for([5000, 120_000])(
   },
 )
 
+test.for([5000, 15_000, 120_000])(
+  'the history marks a gap if its node was frozen for %i ms, also without a late change',
+  async (frozenMs) => {
+    const [cluster, a, b, c] = await startVirtualCluster(3, { latestDevices: ['Custom:night'] })
+    const history = new EventHistory(c.node, cluster.clock)
+    await cluster.pass(5000)
+
+    cluster.hub.pause(c.name)
+    await cluster.pass(frozenMs - 1000)
+    const setAt = cluster.clock.wallMs()
+    await a.node.set('device_state', 'Custom:night', 'INUSE')
+    await cluster.pass(500)
+    await b.node.unset('device_state', 'Custom:night')
+    await cluster.pass(500)
+    cluster.hub.resume(c.name)
+    await cluster.pass(10_000)
+
+    for (const key of ['Custom:night', 'PJSIP/100']) {
+      const { gaps } = history.historyOfKey('device_state', key)
+      expect(gaps).toMatchObject([{ servers: [a.name, b.name] }])
+      expect(Date.parse(gaps[0]!.from!)).toBeLessThan(setAt)
+      expect(Date.parse(gaps[0]!.to!)).toBeGreaterThan(setAt + 500)
+      expect(history.historyOfKey('device_state', key, cluster.clock.wallMs()).gaps).toEqual([])
+    }
+  },
+)
+
+test("a switch's history marks a gap while a server is missing, but not for a restart", async () => {
+  const [cluster, a, b] = await startVirtualCluster(2, { latestDevices: ['Custom:night'] })
+  const restart = async (): Promise<() => unknown> => {
+    await cluster.pass(5000)
+    await a.stop()
+    await a.start({ waitForJoin: false })
+    const history = new EventHistory(a.node, cluster.clock)
+    await cluster.pass(30_000)
+    return () => history.historyOfKey('device_state', 'Custom:night').gaps
+  }
+  expect((await restart())()).toEqual([])
+
+  cluster.hub.partition([a.name], [b.name])
+  const readGaps = await restart()
+  expect(readGaps()).toMatchObject([{ servers: [b.name], to: null }])
+
+  cluster.hub.heal()
+  await cluster.pass(30_000)
+  expect(readGaps()).toMatchObject([{ servers: [b.name], to: expect.any(String) }])
+})
+
+test("a cleared switch's explanation does not sound like an outage", async () => {
+  const [, { node }] = await startVirtualCluster(1, { latestDevices: ['Custom:night'] })
+  await node.set('device_state', 'Custom:night', 'INUSE')
+  await node.unset('device_state', 'Custom:night')
+
+  expect(node.explain('device_state', 'Custom:night').rule).toMatch(/^It was cleared/)
+})
+
 test("a switch's history shows an expiry on every server", async () => {
   const [cluster, a, b] = await startVirtualCluster(2, { latestDevices: ['Custom:night'] })
   const histories = [a, b].map(({ node }) => new EventHistory(node, cluster.clock))

@@ -29,6 +29,7 @@ export class Contacts {
     for (const { entity, name, status } of node.members()) {
       this.onMember({ entity, name, from: undefined, to: status }, startedAt)
     }
+    this.recordMissingServers()
   }
 
   onMember({ entity, name, to }: MemberEvent, timeMs: number): void {
@@ -45,12 +46,23 @@ export class Contacts {
     if (to === 'dead') this.#beginOutage(entity, name, timeMs)
   }
 
+  /** A known server that is still missing after the join causes no `member` event. */
+  recordMissingServers(): void {
+    if (this.node.status !== 'running' || !this.node.hasJoined()) return
+
+    for (const { kind, entity, server } of this.node.conditions()) {
+      if (kind !== 'server-dead' || this.#contacts.has(entity)) continue
+      if (this.#outages.some((outage) => outage.entity === entity)) continue
+      this.#outages.push({ entity, name: server, fromMs: this.startedAt, toMs: Infinity })
+    }
+  }
+
   /** Whether a write that is arriving now was made while its server was out of contact. */
   isLate(entity: string, writtenAt: number): boolean {
     if (isUndated(writtenAt)) return false
     if (entity === this.node.entity) return writtenAt < this.startedAt
     // A frozen process is out of contact too, although it declares no server dead.
-    if (this.node.internals.isRecoveringFromStall) return true
+    if (writtenAt < (this.node.internals.longStalls.at(-1)?.toMs ?? 0)) return true
     return writtenAt < (this.#contacts.get(entity)?.sinceMs ?? Infinity)
   }
 
@@ -66,6 +78,13 @@ export class Contacts {
     return this.#outages.filter(({ entity, toMs }) =>
       toMs === Infinity ? deadEntities.has(entity) : toMs >= sinceMs,
     )
+  }
+
+  /** Returns the long stalls of this process that ended after `sinceMs`, as outages of the others. */
+  stallsSince(sinceMs: number): Outage[] {
+    return this.node.internals.longStalls
+      .filter(({ toMs }) => toMs >= Math.max(sinceMs, this.startedAt))
+      .flatMap(({ servers, fromMs, toMs }) => servers.map((each) => ({ ...each, fromMs, toMs })))
   }
 
   #beginContact(entity: string, name: string, sinceMs: number): void {

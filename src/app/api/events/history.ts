@@ -9,7 +9,7 @@ import type { Clock } from '../../../engine/basics/clock.ts'
 import type { NodeEvent } from '../../../engine/node/event-target.ts'
 import type { Node } from '../../../engine/node/node.ts'
 import type { MemberStatus, NodeEventMap } from '../../../engine/model/views.ts'
-import { isSubscribed } from '../inspection/read-entries.ts'
+import { findBuiltInChannel } from '../../../pbx/states/built-in-channels.ts'
 import { Contacts, type Outage } from './contacts.ts'
 import {
   EventRing,
@@ -28,8 +28,6 @@ import type { EventType, Gap, History as HistoryView, StreamedEvent } from '../s
  */
 const historyLimits: RingLimits = { events: 200_000, characters: 16_000_000 }
 
-const deviceChannel = 'device_state'
-
 /** A server that is alive, or that an event in the history concerns. */
 interface NamedServer {
   name: string
@@ -43,8 +41,8 @@ export class EventHistory {
   readonly #events: EventRing
   readonly #contacts: Contacts
   readonly #serversByEntity = new Map<string, NamedServer>()
-  /** The server whose report decides each device's state. */
-  readonly #ownersByDevice = new Map<string, string>()
+  /** For each built-in channel, the server whose report decides the value of each key. */
+  readonly #ownersByChannel = new Map<string, Map<string, string>>()
   readonly #waiters = new Set<() => void>()
   readonly #abortController = new AbortController()
   readonly #startedAt: number
@@ -58,8 +56,11 @@ export class EventHistory {
     this.#contacts = new Contacts(node, this.#startedAt)
     this.#events = new EventRing(limits, (sequence, entity) => this.#onDrop(sequence, entity))
     for (const { entity, name, status } of node.members()) this.#recordName(entity, name, status)
-    const devices = isSubscribed(node, deviceChannel) ? node.snapshot(deviceChannel) : []
-    for (const [device] of devices) this.#updateOwner(device, this.#startedAt)
+    for (const { channel, subscribe } of node.channels()) {
+      if (!subscribe || findBuiltInChannel(channel) === undefined) continue
+      this.#ownersByChannel.set(channel, new Map())
+      for (const [key] of node.snapshot(channel)) this.#updateOwner(channel, key, this.#startedAt)
+    }
 
     const { signal } = this.#abortController
     const recordEvents = <Type extends Exclude<EventType, 'owner'>>(
@@ -75,14 +76,14 @@ export class EventHistory {
     recordEvents('entry', (detail, timeMs) => {
       this.#retainName(detail.entity)
       this.#events.addEntry(detail, this.#originOfEntry(detail), timeMs)
-      if (detail.channel === deviceChannel) this.#updateOwner(detail.key, timeMs)
+      this.#updateOwner(detail.channel, detail.key, timeMs)
     })
     recordEvents('change', (detail, timeMs) => {
       this.#retainName(detail.by)
       const { channel, key, after, by } = detail
       const owner = node.internals.ownerOf(channel, key, after) ?? by
       this.#events.addChange(detail, owner, this.#originOfChange(detail), timeMs)
-      if (channel === deviceChannel) this.#updateOwner(key, timeMs)
+      this.#updateOwner(channel, key, timeMs)
     })
     recordEvents('member', (detail, timeMs) => {
       this.#contacts.onMember(detail, timeMs)
@@ -91,6 +92,7 @@ export class EventHistory {
       this.#events.addOther('member', detail, timeMs)
     })
     recordEvents('alarm', (detail, timeMs) => this.#events.addOther('alarm', detail, timeMs))
+    node.addEventListener('condition', () => this.#contacts.recordMissingServers(), { signal })
   }
 
   /** Sequence number of the newest recorded event. */
@@ -158,14 +160,12 @@ export class EventHistory {
     const events = [...this.#events.eventsOfKey(channel, key)].filter(
       ({ timeMs }) => timeMs >= sinceMs,
     )
-    // Other keys need no gaps, because their entries are withdrawn while a server is out of contact.
-    const isLasting = this.node.internals.lastWriteOf(channel, key) !== undefined
     return {
       channel,
       key,
       since: formatIsoTime(Math.max(sinceMs, this.#startedAt, this.#events.lastDroppedAt)),
       events: events.map((event) => this.toStreamedEvent(event) as HistoryView['events'][number]),
-      gaps: isLasting ? this.#findGaps(events, sinceMs) : [],
+      gaps: this.#findGaps(channel, key, events, sinceMs),
     }
   }
 
@@ -236,43 +236,38 @@ export class EventHistory {
     return this.#contacts.isLate(entity, writtenAt) ? { kind: 'late', writtenAt } : liveOrigin
   }
 
-  /**
-   * Returns the periods in which writes of a lasting key may have been missed. Besides the known
-   * outages, a late write reveals such a period, for example while this node was down.
-   */
-  #findGaps(events: readonly RecordedEvent[], sinceMs: number): Gap[] {
-    const outages = this.#contacts.outagesSince(sinceMs)
-    for (const { type, detail, timeMs } of events) {
+  /** Returns the periods in which writes of a key may have been missed. */
+  #findGaps(channel: string, key: string, events: RecordedEvent[], sinceMs: number): Gap[] {
+    const outages = this.#contacts.stallsSince(sinceMs)
+    // The history of any other key shows that its entries were withdrawn while a server was dead.
+    if (!this.node.internals.isLasting(channel, key)) return mergeOutages(outages)
+
+    outages.push(...this.#contacts.outagesSince(sinceMs))
+    // A late write of a server without an outage was made before the first contact with it.
+    for (const { type, detail, timeMs: toMs } of events) {
       if (type !== 'change' || detail.origin.kind !== 'late') continue
 
-      const { owner, origin } = detail
-      const isKnown = outages.some(
-        ({ entity, fromMs, toMs }) =>
-          entity === owner && fromMs <= origin.writtenAt && origin.writtenAt <= toMs,
-      )
-      if (isKnown) continue
-      outages.push({
-        entity: owner,
-        name: this.nameOfOwner(owner),
-        fromMs: -Infinity,
-        toMs: timeMs,
-      })
+      const entity = detail.owner
+      if (outages.some((outage) => outage.entity === entity)) continue
+      outages.push({ entity, name: this.nameOfOwner(entity), fromMs: -Infinity, toMs })
     }
     return mergeOutages(outages)
   }
 
-  /** Records an `owner` event if a device has passed from one server to another. */
-  #updateOwner(key: string, timeMs: number): void {
-    const channel = deviceChannel
+  /** Records an `owner` event if a key has passed from one server to another. */
+  #updateOwner(channel: string, key: string, timeMs: number): void {
+    const owners = this.#ownersByChannel.get(channel)
+    if (owners === undefined) return
+
     const owner = this.node.internals.ownerOf(channel, key, this.node.get(channel, key))
     if (owner === undefined) {
-      this.#ownersByDevice.delete(key)
+      owners.delete(key)
       return
     }
 
-    const previousOwner = this.#ownersByDevice.get(key)
+    const previousOwner = owners.get(key)
     if (owner === previousOwner) return
-    this.#ownersByDevice.set(key, owner)
+    owners.set(key, owner)
     if (previousOwner !== undefined) this.#events.addOther('owner', { channel, key, owner }, timeMs)
   }
 

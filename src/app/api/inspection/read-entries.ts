@@ -17,7 +17,7 @@ export async function collectEntries(entries: Iterable<EntryView>): Promise<Entr
   return [...entriesById.values()]
 }
 
-export const isSubscribed = (node: Node, channel: string): boolean =>
+const isSubscribed = (node: Node, channel: string): boolean =>
   node.channels().some((role) => role.channel === channel && role.subscribe)
 
 /** Returns all entries of a channel, or none if the node does not subscribe to it. */

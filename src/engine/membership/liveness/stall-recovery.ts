@@ -43,14 +43,17 @@ export class StallRecovery {
     return this.#isWitness(health, this.clock.unrecordedStallMs)
   }
 
-  onStall(silenceMs: number, endedAt: number): void {
-    for (const witness of this.#findWitnesses(silenceMs)) {
+  /** Returns whether the stall can have made a member drop this node. */
+  onStall(silenceMs: number, endedAt: number): boolean {
+    const witnesses = this.#findWitnesses(silenceMs)
+    for (const witness of witnesses) {
       requireCatchUp(witness, endedAt)
       if (!witness.isDirect) continue
 
       this.#witnesses.add(witness)
       this.#stallEndedAt = endedAt
     }
+    return witnesses.length > 0
   }
 
   /** Ends the recovery if it is complete. Returns the neighbours with which a sync is still due. */
