@@ -4,14 +4,16 @@ import { request } from 'node:http'
 import { join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { Check } from 'typebox/schema'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { wasFound } from '../../../src/app/api/client/fallbacks.ts'
-import { systemClock, type Clock } from '../../../src/engine/basics/clock.ts'
+import { sleep, systemClock, type Clock } from '../../../src/engine/basics/clock.ts'
 import { ApiClient } from '../../../src/app/api/client/client.ts'
 import { controlSocketPath } from '../../../src/app/api/client/control-socket.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
 import { fetchWithToken, tokenHeader } from '../../support/http-token.ts'
+import { addServers, startVirtualCluster } from '../../support/virtual-cluster.ts'
+import { waitUntilAllAlive } from '../../support/virtual-wait.ts'
 
 let alpha: NodeWithApi
 let beta: NodeWithApi
@@ -395,6 +397,39 @@ describe('the history', () => {
   })
 })
 
+describe('the check', () => {
+  /** Runs the check of a cluster in which the second of three servers needs this long to respond. */
+  async function checkWithSlowServer(delayMs: number) {
+    const [cluster, { node, network }, slow] = await startVirtualCluster(3)
+    await using served = await NodeWithApi.serve(node)
+    const send = network.request.bind(network)
+    network.request = async function* (peer, data) {
+      if (peer === slow.node.peer) await sleep(cluster.clock, delayMs)
+      yield* send(peer, data)
+    }
+
+    const started = vi.spyOn(node.internals, 'checkWithin')
+    const report = served.client.request('check')
+    await vi.waitUntil(() => started.mock.calls.length > 0, { timeout: 30_000 })
+    await cluster.pass(30_000)
+    return await report
+  }
+
+  test('waits for the verdict on a busy server', async () => {
+    expect(await checkWithSlowServer(15_000)).toMatchObject({ agreed: true })
+  })
+
+  test('names the server that has not answered in time', async () => {
+    expect(await checkWithSlowServer(100_000)).toMatchObject({
+      agreed: false,
+      members: [
+        { name: 'server2', findings: [expect.stringContaining('has not answered in time')] },
+        { name: 'server3', verdict: 'agrees' },
+      ],
+    })
+  })
+})
+
 describe('the metrics', () => {
   test('include all that the Grafana dashboard shows', async () => {
     await beta.node.set('device_state', 'Custom:metrics', 'INUSE')
@@ -411,16 +446,18 @@ describe('the metrics', () => {
   })
 
   test('have a histogram of replication delay for each server', async () => {
-    let aheadMs = 0
-    const clock: Clock = { ...systemClock, wallMs: () => Date.now() + aheadMs }
-    await using local = await NodeWithApi.start('here', [], { clock })
-    await using remote = await NodeWithApi.start('the "other" \\', [local])
-    await local.node.until((node) => node.stats()['members_alive'] === 2)
-    const time = Date.now() + 100_000
+    const [cluster, { node }] = await startVirtualCluster(1)
+    const [remote] = await addServers(cluster, 1, { name: 'the "other" \\' })
+    await waitUntilAllAlive(cluster)
+    let wallMs = cluster.clock.wallMs()
+    await using local = await NodeWithApi.serve(node, {
+      clock: { ...systemClock, wallMs: () => wallMs },
+    })
+    const time = wallMs + 100_000
     for (const delayMs of [-50_000, 20_000, 30_000, 70_000]) {
-      aheadMs = time - Date.now() + delayMs
+      wallMs = time + delayMs
       await remote.node.set('device_state', `PJSIP/${delayMs}`, 'INUSE', { time })
-      await local.node.until((node) => node.get('device_state', `PJSIP/${delayMs}`))
+      await cluster.pass(1000)
     }
     const metrics = await (await fetchWithToken(`${local.url}/metrics`)).text()
     const labels = `member="the \\"other\\" \\\\",entity="${remote.node.entity}"`
@@ -429,8 +466,7 @@ describe('the metrics', () => {
     expect(
       ['bucket{le="0.005",', 'bucket{le="10",', 'bucket{le="+Inf",', 'count{'].map(metricValue),
     ).toEqual([1, 1, 3, 3])
-    expect(metricValue('sum{')).toBeGreaterThanOrEqual(50)
-    expect(metricValue('sum{')).toBeLessThan(70)
+    expect(metricValue('sum{')).toBe(50)
   })
 
   test('pass promtool', async (t) => {

@@ -23,7 +23,7 @@ import { createClientSignal, untilJoined } from './waits.ts'
  * How long `/check` waits for the other servers to respond. If a server across a WAN link has a
  * longer failure detection timeout, `/check` waits for that long instead.
  */
-const checkTimeoutMs = 10_000
+const checkTimeoutMs = 25_000
 
 export function memberHandlers({ node }: RouteDependencies) {
   // All open web UIs ask for a check at the same moment, and each search holds a copy of all entries.
@@ -74,7 +74,7 @@ async function findNotes(node: Node): Promise<string[]> {
 async function runCheck(node: Node, noteSearch: SharedTask<string[]>): Promise<schemas.Check> {
   const farMembers = node.members().filter(({ distance }) => distance === 'far')
   const timeoutMs = Math.max(checkTimeoutMs, ...farMembers.map(({ silenceMaxMs }) => silenceMaxMs))
-  const report = await node.check({ signal: AbortSignal.timeout(timeoutMs) })
+  const report = await node.internals.checkWithin(timeoutMs)
   const notes = await noteSearch.run()
 
   // Add the problems that only the daemon detects, such as trouble with Asterisk, to the result of
