@@ -26,10 +26,10 @@ export const deviceCommands: readonly Command[] = [
     show(devices: readonly ReportedDevice[], output) {
       const [first] = devices
       if (first === undefined) return 'no such device is reported'
-      const sinceColumn: Readonly<Record<string, (device: ReportedDevice) => string>> =
+      const timeColumn: Readonly<Record<string, (device: ReportedDevice) => string>> =
         first.time === undefined
           ? {}
-          : { SINCE: ({ time = 0 }: ReportedDevice) => formatTime(time) }
+          : { 'LAST REPORT': ({ time = 0 }: ReportedDevice) => formatTime(time) }
       const statusPhrase = { dead: 'is dead', left: 'has left' }[first.status ?? '']
       const note =
         statusPhrase === undefined
@@ -46,7 +46,7 @@ export const deviceCommands: readonly Command[] = [
         formatTable(output, devices, {
           DEVICE: ({ name }) => name,
           STATE: ({ state }) => state,
-          ...sinceColumn,
+          ...timeColumn,
         }),
       ].join('\n')
     },
@@ -73,7 +73,7 @@ export const deviceCommands: readonly Command[] = [
             SERVER: ({ name }) => name,
             ENTITY: ({ entity }) => entity,
             STATE: ({ state }) => state,
-            SINCE: ({ since }) => formatTime(since),
+            'LAST REPORT': ({ since }) => formatTime(since),
           }),
     isSuccess: (locations) => locations.length > 0,
   }),
