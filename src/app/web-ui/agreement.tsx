@@ -53,6 +53,7 @@ export function AgreementButton({ live }: { readonly live: LiveCluster }): JSX.E
   }, [result.data])
 
   const { tone, text } = summarizeAgreement(live, isUnsettled && retry.inRow < 2 ? {} : result)
+  const knowsOthers = live.members.length + live.unlisted.length > 1
   const openDialog = (): void => {
     setClickCount(clickCount + 1)
     setOpen(true)
@@ -69,7 +70,9 @@ export function AgreementButton({ live }: { readonly live: LiveCluster }): JSX.E
       >
         {text}
       </button>
-      {isOpen && <CheckDialog {...result} onClose={() => setOpen(false)} />}
+      {isOpen && (
+        <CheckDialog {...result} knowsOthers={knowsOthers} onClose={() => setOpen(false)} />
+      )}
     </>
   )
 }

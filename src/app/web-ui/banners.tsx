@@ -48,7 +48,6 @@ export function Banners({ live, onShowServers, children }: BannersProps): JSX.El
           </button>
         </p>
       )}
-      {children}
       {Array.from(problemsByMessage, ([message, { kind, severity }]) => {
         if (kind === 'server-dead') {
           return <DeadServers key={kind} conditions={deadServers} onShowServers={onShowServers} />
@@ -58,11 +57,12 @@ export function Banners({ live, onShowServers, children }: BannersProps): JSX.El
             <b>Pending</b> {message}
           </p>
         ) : (
-          <p role="alert" class="banner" data-tone="bad" key={message}>
+          <p role="alert" class="banner" data-tone="bad" key={message} ref={scrollToAlarms}>
             <b>Alarm</b> {message}
           </p>
         )
       })}
+      {children}
       {formatConditions(notes).map((note) => (
         <p class="banner" data-tone="warn" key={note}>
           <b>Note</b> {note}
@@ -72,6 +72,9 @@ export function Banners({ live, onShowServers, children }: BannersProps): JSX.El
   )
 }
 
+/** The list of banners scrolls if there are many. */
+const scrollToAlarms = (alarm: HTMLElement | null): void => alarm?.parentElement?.scrollTo(0, 0)
+
 function DeadServers({
   conditions,
   onShowServers,
@@ -80,7 +83,7 @@ function DeadServers({
 }): JSX.Element {
   const { length } = conditions
   return (
-    <div role="alert" class="banner" data-tone="bad">
+    <div role="alert" class="banner" data-tone="bad" ref={scrollToAlarms}>
       <b>{length === 1 ? '1 server is' : `${length} servers are`} unreachable</b>
       {formatConditions(conditions.slice(0, maxServersListed)).map((message) => (
         <p key={message}>{message}</p>

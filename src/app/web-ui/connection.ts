@@ -3,7 +3,7 @@
  * events, while other data, such as the node's status and the member list, is polled.
  */
 import { createGlobMatcher } from '../../engine/model/name.ts'
-import type { Hint, Member, NodeInfo } from '../api/schemas.ts'
+import type { Hint, Member } from '../api/schemas.ts'
 import { fetchJson, fetchStreamRefusal, UnauthorizedError } from './api.ts'
 import { logFailure } from './browser.ts'
 import { EventStream } from './event-stream.ts'
@@ -73,6 +73,7 @@ export class DaemonConnection {
   overview: ClusterOverview = {
     members: [],
     unlisted: [],
+    polledAt: Date.now(),
     hints: [],
     recentEvents: [],
     connection: 'connecting',
@@ -164,7 +165,7 @@ export class DaemonConnection {
     const unlisted = findUnlistedServers(node, members)
     for (const { entity, name } of [...unlisted, ...members]) this.#recordName(entity, name)
     this.states.isSharedSwitch = createGlobMatcher(...node.latestDevices)
-    this.#updateOverview({ node, members, unlisted, canWrite, lastSeenAt: Date.now() })
+    this.#updateOverview({ node, members, unlisted, polledAt, canWrite, lastSeenAt: polledAt })
 
     if (performance.now() - this.#lastFetchedAt.hints > hintsPollIntervalMs) {
       const { data: hints } = await fetchJson('listHints', { timeoutMs })
@@ -181,7 +182,7 @@ export class DaemonConnection {
     }
     this.states.updateLastKnownLamps(
       lastKnown,
-      selectExpiredLamps(recentlyRemovedLamps, { node, members, unlisted }),
+      selectExpiredLamps(recentlyRemovedLamps, { node, members, unlisted, polledAt }),
     )
     this.#updateOverview({})
     void this.#refreshExpiries()

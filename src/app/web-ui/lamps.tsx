@@ -5,7 +5,7 @@
 import type { JSX, RefObject } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 import { isPhone } from '../../pbx/states/device-name.ts'
-import { formatServers } from './absent-servers.ts'
+import { formatServers } from '../api/inspection/gaps.ts'
 import {
   groupTiles,
   headingHeight,

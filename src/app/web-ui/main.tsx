@@ -15,6 +15,7 @@ import { MailboxesCard } from './cards/mailboxes.tsx'
 import { ServersCard } from './cards/servers.tsx'
 import { SetStateCard } from './cards/set-state.tsx'
 import { ValuesCard } from './cards/values.tsx'
+import { ignoreSecondClick } from './dialogs/dialog.tsx'
 import { ExplainDialog } from './dialogs/explain.tsx'
 import { ForgetDialog } from './dialogs/forget.tsx'
 import { PersonDialog } from './dialogs/person.tsx'
@@ -62,13 +63,13 @@ function App(): JSX.Element {
   }
   const showServer = (name: string): void => {
     changeView({ search: name })
-    document.getElementById('lamps')!.scrollIntoView({ block: 'nearest' })
+    window.scrollTo(0, 0)
   }
 
   return (
     <NoticesContext.Provider value={notices}>
       <div class={`page ${connection}`} data-sidebar={view.sidebar}>
-        <header>
+        <header id="top">
           <img src="page/icon.svg" alt="" width="30" height="30" />
           <h1>
             Lampfield{' '}
@@ -76,6 +77,11 @@ function App(): JSX.Element {
               {node && `${node.name} · cluster ${node.cluster} · ${node.entity} · ${node.version}`}
             </small>
           </h1>
+          <span class="pill" id="connection" data-tone={connectionPills[connection].tone}>
+            {connectionPills[connection].text}
+          </span>
+          {node && !canWrite && <span class="pill">Read-only</span>}
+          {node && <AgreementButton live={live} />}
           <input
             id="search"
             type="search"
@@ -86,14 +92,12 @@ function App(): JSX.Element {
             onInput={({ currentTarget }) => changeView({ search: currentTarget.value })}
             onKeyDown={focusFirstResult}
           />
-          <span class="pill" id="connection" data-tone={connectionPills[connection].tone}>
-            {connectionPills[connection].text}
-          </span>
-          {node && !canWrite && <span class="pill">Read-only</span>}
-          {node && <AgreementButton live={live} />}
           <ThemeButton />
         </header>
-        <main class={view.search.trim() === '' ? undefined : 'searching'}>
+        <main
+          class={view.search.trim() === '' ? undefined : 'searching'}
+          onClickCapture={ignoreSecondClick}
+        >
           <LampPanel
             live={live}
             search={search}
@@ -131,14 +135,14 @@ function App(): JSX.Element {
               onForget={setServerToForget}
             />
             <FeedCard live={live} search={search} />
-            {canWrite && <SetStateCard live={live} />}
+            {canWrite && <SetStateCard live={live} onChoose={setExplainedDevice} />}
             <ValuesCard live={live} search={search} onEdited={watchEdit} />
             <MailboxesCard live={live} search={search} />
             <HintsCard live={live} search={search} onChoose={setExplainedDevice} />
           </div>
         </main>
         <nav aria-label="Sections">
-          <a href="#lamps">Lamps</a>
+          <a href="#top">Lamps</a>
           <a href="#servers">Servers</a>
           <a href="#feed">Feed</a>
           <a href="#values">Values</a>

@@ -16,11 +16,8 @@ export interface Notices {
   readonly failures: readonly string[]
   /** Shows a message for a few seconds. */
   readonly showNotice: (message: string) => void
-  /**
-   * Confirms a change that all servers share. While some are absent, shows `partialMessage` and
-   * names them.
-   */
-  readonly showSharedChange: (message: string, partialMessage?: string) => void
+  /** Confirms a change that all servers share, and names those that are absent. */
+  readonly showSharedChange: (message: string) => void
   /** Shows a banner until the user dismisses it. */
   readonly showFailure: (message: string) => void
   readonly dismissFailure: (message: string) => void
@@ -44,18 +41,11 @@ export function useNoticesState(): Notices {
     notice,
     failures,
     showNotice: (message) => show(() => message),
-    showSharedChange: (message, partialMessage = message) =>
-      show((lateFollowers) =>
-        lateFollowers === undefined ? `${message}.` : `${partialMessage}. ${lateFollowers}`,
-      ),
-    showFailure: (message) => setFailures((shown) => [...new Set([...shown, message])]),
+    showSharedChange: (message) => show((lateFollowers = '') => `${message}. ${lateFollowers}`),
+    showFailure: (message) => setFailures((shown) => [...new Set([message, ...shown])]),
     dismissFailure: (message) => setFailures((shown) => shown.filter((each) => each !== message)),
   }
 }
-
-/** The list of banners scrolls if there are many. */
-const scrollIntoView = (banner: HTMLElement | null): void =>
-  banner?.scrollIntoView({ block: 'nearest' })
 
 interface DismissibleBannerProps {
   readonly title: string
@@ -68,7 +58,7 @@ export const DismissibleBanner = ({
   message,
   onDismiss,
 }: DismissibleBannerProps): JSX.Element => (
-  <p role="alert" class="banner" data-tone="warn" ref={scrollIntoView}>
+  <p role="alert" class="banner" data-tone="warn">
     <b>{title}</b> <IsolatedText>{message}</IsolatedText>{' '}
     <button type="button" onClick={onDismiss}>
       Dismiss

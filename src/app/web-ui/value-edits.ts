@@ -45,7 +45,8 @@ export type WriteOutcome =
   | { readonly kind: 'saved' }
   /** The write got no response, and has not arrived so far. It may still be on its way. */
   | { readonly kind: 'unconfirmed' }
-  | { readonly kind: 'conflict'; readonly current: SeenContent }
+  /** The key has other content. If the response was lost, the write may have come before that. */
+  | { readonly kind: 'conflict'; readonly current: SeenContent; readonly isRefused: boolean }
 
 /**
  * Sets or deletes a key, unless it no longer has the content `seen`. If the response is lost, calls
@@ -61,6 +62,7 @@ export async function writeContent(
     seen.value === undefined ? { 'if-none-match': '*' } : { 'if-match': `"${seen.version}"` }
 
   let current: SeenContent
+  let isRefused = false
   try {
     await (value === undefined
       ? sendRequest('deleteValue', { key }, preconditions)
@@ -68,6 +70,7 @@ export async function writeContent(
     return { kind: 'saved' }
   } catch (error) {
     if (error instanceof ConflictError) {
+      isRefused = true
       current = await fetchContent(key)
     } else if (error instanceof UnknownOutcomeError) {
       onDoubt()
@@ -77,7 +80,9 @@ export async function writeContent(
   }
 
   // Even a conflict can be the user's own write, because browsers and proxies repeat requests.
-  return isSameContent(current, content) ? { kind: 'saved' } : { kind: 'conflict', current }
+  return isSameContent(current, content)
+    ? { kind: 'saved' }
+    : { kind: 'conflict', current, isRefused }
 }
 
 async function fetchContentPatiently(key: string): Promise<SeenContent> {

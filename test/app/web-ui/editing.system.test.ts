@@ -1,6 +1,7 @@
 /** Tests that the web UI loses neither the edits of its user nor those of others. */
 import type { Page } from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { cli } from '../../support/cli.ts'
 import { fullTest } from '../../support/full-level.ts'
 import { fetchWithToken } from '../../support/http-token.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
@@ -57,7 +58,7 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
       query: { value: 'theirs', ttlMs: hourMs },
     })
     await click(page, 'Delete')
-    await waitForAlert(page, /Nothing was deleted.*Its value is now "theirs", and it expires at/)
+    await waitForAlert(page, /not in effect.*Its value is now "theirs", and it expires at/)
     expect(pbx1.node.get('shared_db', 'desk/1')).toBe('theirs')
     expect(await textsOf(page, '#value .bar button')).toEqual(['Save instead', 'Delete anyway'])
 
@@ -223,7 +224,7 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
     release.resolve()
     await page
       .locator('#notices')
-      .getByText(/"mine" as desk\/5\. Nothing was saved.*"theirs"/)
+      .getByText(/"mine" as desk\/5\. Your change is not in effect.*"theirs"/)
       .waitFor()
     await page.getByText('desk/6 is saved').waitFor()
     expect(await page.getByLabel('Value', { exact: true }).inputValue()).toBe('half typed')
@@ -243,7 +244,7 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
     await edit(page, 'desk/8', 'mine')
 
     await click(page, 'Save')
-    await waitForAlert(page, 'but may still arrive')
+    await waitForAlert(page, 'but it may still arrive')
 
     doesArrive = true
     await click(page, 'Save')
@@ -259,12 +260,88 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
     )
     await edit(page, 'guest/3', 'mine')
     await click(page, 'Save')
-    await waitForAlert(page, 'but may still arrive')
+    await waitForAlert(page, 'but it may still arrive')
 
     await pbx1.client.request('putValue', { key: 'guest/3', query: { value: 'mine' } })
 
     await page.getByText('guest/3 is saved').waitFor()
     expect(await page.getByRole('dialog').count()).toBe(0)
+  })
+
+  test('does not claim that a save has failed if it got no response, and the key has changed', async () => {
+    await pbx1.client.request('putValue', { key: 'guest/4', query: { value: 'first' } })
+    const page = await openPage(pbx1.loginUrl)
+    await page.route('**/db/guest/4', async (route) => {
+      if (route.request().method() !== 'PUT') return route.continue()
+      for (const value of ['mine', 'theirs']) {
+        await pbx1.client.request('putValue', { key: 'guest/4', query: { value } })
+      }
+      return route.abort('connectionreset')
+    })
+    await edit(page, 'guest/4', 'mine')
+    await click(page, 'Save')
+
+    await waitForAlert(page, '"theirs"')
+    expect(await textsOf(page, '#value [role=alert]')).toEqual([
+      expect.stringMatching(/^It is not known whether that was saved\. This key has changed/),
+    ])
+  })
+
+  test('names the server that has changed only the expiry of a value', async () => {
+    await pbx1.node.set('shared_db', 'guest/5', 'same')
+    await pbx1.node.settled()
+    const page = await openPage(`${pbx1.loginUrl}/?search=guest/5`)
+    const readDetails = (): Promise<string[]> => textsOf(page, '#values li > small')
+
+    await pbx2.node.set('shared_db', 'guest/5', 'same', { ttlMs: hourMs })
+    await expect.poll(readDetails).toEqual([expect.stringMatching(/^pbx2 · expires/)])
+
+    await pbx1.node.set('shared_db', 'guest/5', 'same')
+    await expect.poll(readDetails).toEqual(['pbx1 · Edit'])
+  })
+
+  test('warns a user of the card "Set a state" if another server keeps the lamp on', async () => {
+    await pbx2.node.set('device_state', 'Custom:hall', 'INUSE')
+    const page = await openPage(pbx1.loginUrl)
+    await page.getByLabel('Device', { exact: true }).fill('hall')
+    await page.getByLabel('State', { exact: true }).selectOption('Not in use')
+    await page.getByRole('button', { name: 'Set', exact: true }).click()
+
+    await page.getByText("Another server's state takes precedence").waitFor()
+  })
+
+  test('labels the time of a repeated write as that of the last report', async () => {
+    await pbx1.node.set('device_state', 'Custom:stuck', 'INUSE', { time: Date.now() - hourMs })
+    await pbx1.node.set('device_state', 'Custom:stuck', 'INUSE')
+    const page = await openPage(pbx1.loginUrl)
+    await page.locator('[data-device="Custom:stuck"]').click()
+
+    await expect
+      .poll(() => textsOf(page, '#explain > div > ul small'))
+      .toEqual([expect.stringMatching(/^last reported /)])
+    for (const command of [
+      ['explain', 'Custom:stuck'],
+      ['where', 'Custom:stuck'],
+      ['devices', '--server', 'pbx1'],
+    ]) {
+      expect((await cli([...command, ...pbx1.remoteFlags])).out).toContain('LAST REPORT')
+    }
+  })
+
+  test('opens no lamp with the second click on "Save"', async () => {
+    await pbx1.node.set('device_state', 'Custom:below', 'INUSE')
+    await pbx1.node.set('shared_db', 'guest/6', 'text')
+    const page = await openPage(pbx1.loginUrl)
+    const lamp = (await page.locator('[data-device="Custom:below"]').boundingBox())!
+    await edit(page, 'guest/6', 'mine')
+    await save(page)
+
+    await page.mouse.move(lamp.x + 20, lamp.y + 20)
+    await page.mouse.down({ clickCount: 2 })
+    await page.mouse.up({ clickCount: 2 })
+    await page.getByRole('button', { name: 'Add a value' }).click()
+    await page.getByRole('dialog', { name: 'Add a value' }).waitFor()
+    expect(await page.locator('#explain').count()).toBe(0)
   })
 
   test('applies a second click on a switch after the first one', async () => {

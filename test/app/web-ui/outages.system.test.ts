@@ -51,6 +51,9 @@ describe.runIf(hasPrerequisites('chromium'))('the web UI during an outage', () =
     await pbx1.node.until((node) => node.members().length === 3)
     await script.run(({ node }) => node.stop())
     await pbx1.node.until((node) => node.members().some(({ status }) => status === 'left'))
+    await pbx1.node.until((node) =>
+      node.members().every(({ status, distance }) => status === 'left' || distance === 'near'),
+    )
     const expectNotice = (text: string): Promise<void> =>
       expect
         .poll(() => textsOf(page, '#notice'), { timeout: 6000 })
@@ -149,5 +152,66 @@ describe.runIf(hasPrerequisites('chromium'))('the web UI during an outage', () =
       const box = await page.getByText('1 server is unreachable').boundingBox()
       expect(box!.y).toBeGreaterThan(0)
     }
+  })
+
+  test('keeps the alarm in sight when banners report replaced changes', async (t) => {
+    await using pbx1 = await NodeWithApi.start('pbx1')
+    await using pbx2 = await NodeWithApi.start('pbx2', [pbx1])
+    const pbx3 = await NodeProcess.start(t, { name: 'pbx3', peers: pbx1.node.addresses() })
+    const page = await openPage(pbx1.loginUrl, { viewport: { width: 1280, height: 600 } })
+    await page.getByText('3 of 3 alive').waitFor()
+    pbx3.signal('SIGKILL')
+
+    for (const key of ['desk/1', 'desk/2', 'desk/3']) {
+      await page.getByRole('button', { name: 'Add a value' }).click()
+      await page.getByLabel('Family and key').fill(key)
+      await page.keyboard.press('Enter')
+      await pbx2.node.until((node) => node.get('shared_db', key))
+      await pbx2.node.set('shared_db', key, 'theirs')
+      await page.getByText(`${key} was changed on pbx2`).waitFor()
+    }
+
+    const alarm = (await page.getByText('1 server is unreachable').boundingBox())!
+    const list = (await page.locator('#notices').boundingBox())!
+    expect(alarm.y).toBeGreaterThan(list.y)
+    expect(alarm.y + alarm.height).toBeLessThan(list.y + list.height)
+  })
+
+  test('keeps the time at which a server was last seen while the page is offline', async () => {
+    await using pbx1 = await NodeWithApi.start('pbx1')
+    await using pbx2 = await NodeWithApi.start('pbx2', [pbx1])
+    await pbx2.node.stop()
+    const page = await openPage(pbx1.loginUrl)
+    await page.getByText('last seen at').waitFor()
+    await page.context().setOffline(true)
+    await page.getByText('Connection lost').waitFor()
+    const before = await page.getByText('last seen at').innerText()
+
+    await page.clock.setSystemTime(Date.now() + 75_000)
+    await page.locator('#search').fill('pbx')
+    await page.locator('main.searching').waitFor()
+    expect(await page.getByText('last seen at').innerText()).toBe(before)
+  })
+
+  test("greys the dialog of an absent server's person, and names her last known state", async () => {
+    await using pbx1 = await NodeWithApi.start('pbx1')
+    await using pbx2 = await NodeWithApi.start('pbx2', [pbx1])
+    await pbx2.node.set('shared_db', 'cidname/201', 'Bo')
+    await pbx2.node.set('device_state', 'PJSIP/201', 'INUSE')
+    const page = await openPage(`${pbx1.loginUrl}/?group=person`)
+    await page.locator('[data-person="201"]').click()
+    const readColours = (selector: string): Promise<string[]> =>
+      page.evaluate(
+        `[...document.querySelectorAll('${selector}')].map((icon) => getComputedStyle(icon).color)`,
+      )
+
+    await pbx2.node.stop()
+    await page.locator('.lamp.past').waitFor()
+
+    const [grey] = await readColours('.lamp.past .mark')
+    expect(await readColours('#person .mark')).toEqual([grey, grey])
+    expect(await textsOf(page, '#person :is(h2 small, li > span)')).toEqual(
+      Array(2).fill(expect.stringContaining('In use, last known at')),
+    )
   })
 })

@@ -166,9 +166,9 @@ describe.runIf(hasPrerequisites('chromium'))('the web UI', () => {
 
     await page.getByLabel('Device', { exact: true }).fill('night')
     await page.getByRole('button', { name: 'Set', exact: true }).click()
-    await page.getByText('Custom:night is set on all servers: In use').waitFor()
+    await page.getByText('Custom:night is set: In use.').waitFor()
     await page.getByRole('button', { name: 'Clear on all servers' }).click()
-    await page.getByText('Custom:night is cleared on all servers').waitFor()
+    await page.getByText('Custom:night is cleared.').waitFor()
   })
 
   test('lists a server once that has crashed under another name', async (t) => {
@@ -311,5 +311,70 @@ describe.runIf(hasPrerequisites('chromium'))('the web UI', () => {
 
     await page.unroute('**/check')
     await page.locator('#agreement', { hasText: '2 servers agree' }).waitFor({ timeout: 8000 })
+  })
+
+  test('does not say that servers agree if there is no other', async () => {
+    await using pbx1 = await NodeWithApi.start('pbx1')
+    const page = await openPage(pbx1.loginUrl)
+    await page.locator('#agreement').click()
+    await page.getByRole('dialog', { name: 'No other server is known' }).waitFor()
+
+    await using pbx2 = await NodeWithApi.start('pbx2', [pbx1])
+    await page.getByRole('dialog', { name: 'All reachable servers agree' }).waitFor()
+    await pbx2.node.stop()
+    await page.getByRole('dialog', { name: 'No other server is running' }).waitFor()
+  })
+
+  test('opens a cleared switch, and keeps its buttons in place while it is turned', async () => {
+    await using pbx1 = await NodeWithApi.start('pbx1', [], {}, { latestDevices: ['Custom:night'] })
+    await pbx1.node.set('device_state', 'Custom:night', 'INUSE')
+    await pbx1.node.unset('device_state', 'Custom:night')
+    const page = await openPage(pbx1.loginUrl)
+    const dialog = page.getByRole('dialog')
+
+    await page.getByLabel('Device', { exact: true }).fill('night')
+    await page.getByRole('button', { name: 'Details' }).click()
+    await dialog.getByText('cleared it').waitFor()
+
+    const busy = dialog.getByRole('button', { name: 'Busy' })
+    const position = await busy.boundingBox()
+    await busy.click()
+    await dialog.locator('#history li', { hasText: 'Busy' }).waitFor()
+    expect(await busy.boundingBox()).toEqual(position)
+  })
+
+  test('shows the search field with the tab "Lamps" on a phone', async () => {
+    await using pbx1 = await NodeWithApi.start('pbx1')
+    const page = await openPage(pbx1.loginUrl, { viewport: { width: 390, height: 600 } })
+
+    for (const name of ['Hints', 'Lamps']) await page.getByRole('link', { name }).click()
+
+    expect((await page.locator('#search').boundingBox())!.y).toBeGreaterThan(0)
+  })
+
+  test('names the setting that keeps a state from Asterisk', async () => {
+    const sentence = 'pbx1 does not send this state to its Asterisk because of "devices_out = ^$".'
+    await using pbx1 = await NodeWithApi.start('pbx1', [], { explainExclusion: () => sentence })
+    await pbx1.node.set('device_state', 'PJSIP/101', 'INUSE')
+    const page = await openPage(pbx1.loginUrl)
+
+    await page.locator('[data-device="PJSIP/101"]').click()
+
+    await expect
+      .poll(() => textsOf(page, '#explain .rule'))
+      .toEqual(['Only one server reports it.', sentence])
+  })
+
+  test('keeps the search field in place when the result of the check changes', async () => {
+    await using pbx1 = await NodeWithApi.start('pbx1')
+    await using pbx2 = await NodeWithApi.start('pbx2', [pbx1])
+    const page = await openPage(pbx1.loginUrl)
+    await page.getByText('2 servers agree').waitFor()
+    const position = await page.locator('#search').boundingBox()
+
+    await pbx2.node.stop()
+    await page.getByText('Single server').waitFor()
+
+    expect(await page.locator('#search').boundingBox()).toEqual(position)
   })
 })

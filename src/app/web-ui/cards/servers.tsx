@@ -25,7 +25,7 @@ export function ServersCard({
   servers,
   ...actions
 }: ServerActions & { readonly servers: Servers }): JSX.Element {
-  const { members, unlisted } = servers
+  const { members, unlisted, polledAt } = servers
   const total = members.length + unlisted.length
   return (
     <section class="card" id="servers">
@@ -36,7 +36,7 @@ export function ServersCard({
       <ServerMap servers={servers} />
       <ul tabIndex={0} aria-label="Servers">
         {members.map((member) => (
-          <ServerItem key={member.peer} member={member} {...actions} />
+          <ServerItem key={member.peer} member={member} polledAt={polledAt} {...actions} />
         ))}
         {unlisted.map((server) => (
           <UnlistedServerItem key={server.entity + server.name} server={server} {...actions} />
@@ -82,10 +82,11 @@ const ForgetButton = ({
 
 function ServerItem({
   member,
+  polledAt,
   canWrite,
   onChoose,
   onForget,
-}: ServerActions & { readonly member: Member }): JSX.Element {
+}: ServerActions & { readonly member: Member; readonly polledAt: number }): JSX.Element {
   const { name, status, asterisk, page } = member
   const hasWebUi = status !== 'self' && page !== null && /^https?:/i.test(page)
   return (
@@ -97,7 +98,7 @@ function ServerItem({
       </b>{' '}
       <span>{formatMemberStatus(member)}</span>
       <small>
-        {formatMemberDetails(member).join(' · ')}
+        {formatMemberDetails(member, polledAt).join(' · ')}
         {isLiveMember(member) && asterisk !== null && (
           <span data-tone={asterisk === 'silent' ? 'bad' : undefined}>
             {` · Asterisk ${asterisk === 'silent' ? 'does not answer' : 'answers'}`}
@@ -124,12 +125,12 @@ function formatMemberStatus({ status, reason, connected, roundTripMs }: Member):
   return roundTripMs === null ? 'connected' : formatDuration(roundTripMs)
 }
 
-function formatMemberDetails(member: Member): string[] {
+function formatMemberDetails(member: Member, polledAt: number): string[] {
   const { status, statusForMs, distance, silenceMaxMs } = member
   const details = [formatCount(member.entries, 'state')]
 
   if (!isLiveMember(member)) {
-    details.push(`last seen at ${formatShortTime(Date.now() - member.heardAgoMs)}`)
+    details.push(`last seen at ${formatShortTime(polledAt - member.heardAgoMs)}`)
   } else if (status === 'self') details.push(`up for ${formatDuration(statusForMs)}`)
   else {
     details.push(`${status} for ${formatDuration(statusForMs)}`)

@@ -5,13 +5,19 @@
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import type { DeviceState } from '../../../pbx/states/device-state.ts'
-import { describeFailure, sendRequest } from '../api.ts'
+import { describeFailure, fetchJson, sendRequest } from '../api.ts'
+import { logFailure } from '../browser.ts'
 import { withdrawLabelOf, withdrawState } from '../dialogs/switch.tsx'
 import { stateLabelOf, stateLabels } from '../format.ts'
 import type { LiveCluster } from '../live-cluster.ts'
 import { useNotices } from '../notices.tsx'
 
-export function SetStateCard({ live }: { readonly live: LiveCluster }): JSX.Element {
+interface SetStateCardProps {
+  readonly live: LiveCluster
+  readonly onChoose: (device: string) => void
+}
+
+export function SetStateCard({ live, onChoose }: SetStateCardProps): JSX.Element {
   const { showNotice, showSharedChange } = useNotices()
   const [name, setName] = useState('')
   const [state, setState] = useState<DeviceState>('INUSE')
@@ -24,8 +30,14 @@ export function SetStateCard({ live }: { readonly live: LiveCluster }): JSX.Elem
   const publishState = async (): Promise<void> => {
     await sendRequest('setDeviceState', { key: device, query: { deviceState: state } })
     const label = stateLabelOf(state)
-    if (!isShared) return showNotice(`This server reports ${device}: ${label}`)
-    showSharedChange(`${device} is set on all servers: ${label}`, `${device} is set: ${label}`)
+    if (isShared) return showSharedChange(`${device} is set: ${label}`)
+
+    showNotice(`This server reports ${device}: ${label}`)
+    // If another server's state takes precedence, the lamp's dialog names it, and says what to do.
+    await fetchJson('getDeviceState', { key: device }).then(
+      ({ data }) => data.state === state || onChoose(data.name),
+      (error: unknown) => logFailure('the state was not loaded', error),
+    )
   }
   const withdraw = async (): Promise<void> => {
     const hadState = await withdrawState(device)
@@ -34,12 +46,12 @@ export function SetStateCard({ live }: { readonly live: LiveCluster }): JSX.Elem
         `This server ${hadState ? 'no longer reports' : 'does not report'} ${device}`,
       )
     }
-    if (!hadState) return showSharedChange(`${device} is already cleared`)
-    showSharedChange(`${device} is cleared on all servers`, `${device} is cleared`)
+    showSharedChange(`${device} is ${hadState ? 'cleared' : 'already cleared'}`)
   }
   const submit = (event: SubmitEvent): void => {
     event.preventDefault()
     if (bareName === '') return showNotice('Type the name of the lamp first')
+    if (event.submitter?.id === 'open') return onChoose(device)
 
     const action = event.submitter?.id === 'unset' ? withdraw : publishState
     action().catch((error: Error) => showNotice(describeFailure(error)))
@@ -73,6 +85,7 @@ export function SetStateCard({ live }: { readonly live: LiveCluster }): JSX.Elem
           ))}
         </select>
         <button class="main">Set</button>
+        <button id="open">Details</button>
         <button id="unset">{withdrawLabelOf(isShared)}</button>
       </form>
     </section>

@@ -7,22 +7,25 @@ import type { Check } from '../../api/schemas.ts'
 import type { QueryResult } from '../api.ts'
 import { ErrorMessage, Dialog } from './dialog.tsx'
 
-function titleOf({ data, error }: QueryResult<Check>): string {
+interface CheckDialogProps extends QueryResult<Check> {
+  readonly knowsOthers: boolean
+  readonly onClose: () => void
+}
+
+function titleOf({ data, error, knowsOthers }: CheckDialogProps): string {
   if (error !== undefined) return 'Comparison failed'
   if (data === undefined) return 'Comparing servers…'
   if (!data.agreed) return 'The check found a problem'
+  if (data.members.length === 0) return `No other server is ${knowsOthers ? 'running' : 'known'}`
 
   const isComplete = data.members.every(({ verdict }) => verdict === 'agrees')
   return isComplete ? 'All reachable servers agree' : 'No difference, but not all were compared'
 }
 
-export function CheckDialog({
-  onClose,
-  ...result
-}: QueryResult<Check> & { readonly onClose: () => void }): JSX.Element {
-  const { data, error } = result
+export function CheckDialog(props: CheckDialogProps): JSX.Element {
+  const { data, error, onClose } = props
   return (
-    <Dialog id="check" title={titleOf(result)} onClose={onClose}>
+    <Dialog id="check" title={titleOf(props)} onClose={onClose}>
       <ErrorMessage error={error} />
       {data?.alarms.map((alarm) => (
         <p class="rule" key={alarm}>
@@ -36,7 +39,6 @@ export function CheckDialog({
           </li>
         ))}
       </ul>
-      {data?.members.length === 0 && <p class="rule">There is no other server to compare with.</p>}
       {data?.notes.map((note) => (
         <p key={note}>
           <small>{note}</small>

@@ -47,7 +47,7 @@ export function Dialog({
       aria-labelledby={`${id}-title`}
       onClose={onClose}
       onPointerDown={({ target }) => (pressedRef.current = target)}
-      onClickCapture={(event) => event.detail > 1 && ignore(event)}
+      onClickCapture={ignoreSecondClick}
       onKeyDownCapture={(event) => event.repeat && isPress(event) && ignore(event)}
       onClick={closeIfOnBackdrop}
     >
@@ -64,12 +64,14 @@ export function Dialog({
   )
 }
 
+export const ignoreSecondClick = (event: MouseEvent): unknown => event.detail > 1 && ignore(event)
+
 const isPress = ({ key, target }: KeyboardEvent): boolean =>
   key === 'Enter' || (key === ' ' && target instanceof HTMLButtonElement)
 
 /**
  * The second click of a double click, or the repetition of a held key, would hit whatever the first
- * one has made appear.
+ * one has made appear, or whatever was behind a dialog that it has closed.
  */
 function ignore(event: Event): void {
   event.preventDefault()

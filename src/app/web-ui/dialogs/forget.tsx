@@ -81,7 +81,7 @@ function describeMailboxLoss(count: number | undefined): string {
   const mailboxes =
     count === undefined ? 'all mailboxes' : formatCount(count, 'mailbox', 'mailboxes')
   return (
-    `This deletes the voicemail counts of ${mailboxes} that this server left behind. ` +
+    `This deletes the voicemail counts of ${mailboxes} that it left behind. ` +
     'If it returns, the counts of its Asterisk return too.'
   )
 }

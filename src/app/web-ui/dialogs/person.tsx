@@ -1,9 +1,10 @@
 /** The dialog that opens when the user clicks a person's lamp. It lists her devices. */
 import type { JSX } from 'preact'
-import { formatLampState } from '../format.ts'
+import { formatShortTime, stateLabelOf } from '../format.ts'
 import type { LiveCluster } from '../live-cluster.ts'
 import { DisplayName, IsolatedText, Notes, StateIcon } from '../marks.tsx'
 import { statusesOf } from '../person-status.ts'
+import type { KeyState } from '../state-store.ts'
 import { Dialog } from './dialog.tsx'
 
 interface PersonDialogProps {
@@ -12,6 +13,11 @@ interface PersonDialogProps {
   readonly onChoose: (device: string) => void
   readonly onClose: () => void
 }
+
+const classOf = ({ lastKnownAt }: KeyState): string => (lastKnownAt === undefined ? '' : 'past')
+
+const describeLampState = ({ value, lastKnownAt: time }: KeyState): string =>
+  stateLabelOf(value) + (time === undefined ? '' : `, last known at ${formatShortTime(time)}`)
 
 export function PersonDialog({ number, live, onChoose, onClose }: PersonDialogProps): JSX.Element {
   const people = live.phoneBook.people.filter((person) => person.number === number)
@@ -27,16 +33,16 @@ export function PersonDialog({ number, live, onChoose, onClose }: PersonDialogPr
   const { person, lampState, notes } = status
   const otherDevices = person.devices.filter((device) => !person.hintDevices.includes(device))
   const title = (
-    <>
+    <div class={classOf(lampState)}>
       <StateIcon state={lampState.value} />
       <span>
         <DisplayName name={person.name} />
         <small>
-          <IsolatedText>{number}</IsolatedText> · {formatLampState(lampState)}{' '}
+          <IsolatedText>{number}</IsolatedText> · {describeLampState(lampState)}{' '}
           <Notes notes={notes} />
         </small>
       </span>
-    </>
+    </div>
   )
   return (
     <Dialog id="person" title={title} onClose={onClose}>
@@ -65,12 +71,12 @@ function DeviceList({ heading, devices, live, onChoose }: DeviceListProps): JSX.
         {devices.map((device) => {
           const lampState = live.states.lampStateOf(device)!
           return (
-            <li key={device}>
+            <li key={device} class={classOf(lampState)}>
               <StateIcon state={lampState.value} />
               <button type="button" class="link" onClick={() => onChoose(device)}>
                 <IsolatedText>{device}</IsolatedText>
               </button>{' '}
-              <span>{formatLampState(lampState)}</span>
+              <span>{describeLampState(lampState)}</span>
             </li>
           )
         })}

@@ -60,13 +60,13 @@ export function ValueEditor({ editedKey, live, onSaved, onClose }: ValueEditorPr
   const hasConflict = seen.conflict !== undefined
   const isDeletion = attempt !== undefined && attempt.content.value === undefined
 
-  const showConflict = (current: SeenContent, previous: KeyContent, verb = 'saved'): void => {
+  const showConflict = (current: SeenContent, previous: KeyContent, result = ''): void => {
     // The form keeps what a vanished key held. Without its expiry time, it would become permanent.
     if (current.value === undefined && !isNew) {
       const expiry = previous.expiresAt !== undefined && { expiresAt: previous.expiresAt }
       setInput((typed) => ({ value: previous.value, ...expiry, ...typed }))
     }
-    setFetched({ ...current, conflict: describeConflict(current, previous, verb) })
+    setFetched({ ...current, conflict: `${result} ${describeConflict(current, previous)}` })
   }
 
   // Each poll replaces `live.node`, so a failed request is repeated.
@@ -125,7 +125,6 @@ export function ValueEditor({ editedKey, live, onSaved, onClose }: ValueEditorPr
   const write = (content: KeyContent): void => {
     if (isRunning) return
 
-    const verb = verbOf(content)
     const description =
       content.value === undefined
         ? `You deleted ${key}.`
@@ -144,13 +143,16 @@ export function ValueEditor({ editedKey, live, onSaved, onClose }: ValueEditorPr
         setAttempt({ content }),
       )
       if (outcome.kind === 'unconfirmed') {
-        const doubt = `The change had not reached the server by ${formatTime(Date.now())}, but may still arrive. It is safe to try again.`
+        const doubt = `The server did not have the change at ${formatTime(Date.now())}, but it may still arrive. It is safe to try again.`
         if (!isClosed()) return setAttempt({ content, doubt, isUnconfirmed: true })
         return showFailure(`${description} ${doubt}`)
       }
       if (outcome.kind === 'conflict') {
-        if (!isClosed()) return showConflict(outcome.current, seen, verb)
-        return showFailure(`${description} ${describeConflict(outcome.current, seen, verb)}`)
+        const result = outcome.isRefused
+          ? 'Your change is not in effect.'
+          : `It is not known whether that was ${verbOf(content)}.`
+        if (!isClosed()) return showConflict(outcome.current, seen, result)
+        return showFailure(`${description} ${result} ${describeConflict(outcome.current, seen)}`)
       }
 
       confirm(content)
@@ -250,11 +252,9 @@ export function ValueEditor({ editedKey, live, onSaved, onClose }: ValueEditorPr
   )
 }
 
-function describeConflict(current: KeyContent, previous: KeyContent, verb: string): string {
+function describeConflict(current: KeyContent, previous: KeyContent): string {
   const { expiresAt = Infinity } = previous
-  if (current.value === undefined && expiresAt <= Date.now()) {
-    return 'Nothing was saved, because this key has expired.'
-  }
+  if (current.value === undefined && expiresAt <= Date.now()) return 'This key has expired.'
   const reason = previous.value === undefined ? 'is already in use' : 'has changed in the meantime'
-  return `Nothing was ${verb}, because this key ${reason}. ${describeContent(current)}`
+  return `This key ${reason}. ${describeContent(current)}`
 }
