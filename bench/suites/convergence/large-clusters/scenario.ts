@@ -66,8 +66,9 @@ function reportFalseVerdicts({ falseVerdicts, longestTaskMs }: Servers, row: Out
   row.add('longest task (ms)', longestTaskMs)
 
   const verdicts = [...deaths, ...suspicions]
-  for (const verdict of verdicts.slice(0, maxDescribedVerdicts))
+  for (const verdict of verdicts.slice(0, maxDescribedVerdicts)) {
     row.remark(describeVerdict(verdict))
+  }
 
   const restCount = verdicts.length - maxDescribedVerdicts
   if (restCount > 0) row.remark(`the table counts ${formatCount(restCount, 'further event')}.`)
