@@ -180,7 +180,11 @@ describe('the web UI of an office with 150 phones', () => {
 
     const report = await pbx1.node.check()
     const members = report.members.map((member) => ({ ...member, verdict: 'differs' as const }))
-    vi.spyOn(pbx1.node, 'check').mockResolvedValue({ ...report, agreed: false, members })
+    vi.spyOn(pbx1.node.internals, 'checkWithin').mockResolvedValue({
+      ...report,
+      agreed: false,
+      members,
+    })
     await page.locator('#agreement').click()
     await expect.poll(agreement).toBe('Servers differ')
   })
