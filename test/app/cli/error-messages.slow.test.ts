@@ -207,7 +207,7 @@ describe('a mistake at the command line', () => {
 
 describe('reports on the cluster', () => {
   test('check on a single server prints a note instead of an alarm', async () => {
-    vi.spyOn(served.node, 'check').mockResolvedValueOnce({
+    vi.spyOn(served.node.internals, 'checkWithin').mockResolvedValueOnce({
       agreed: true,
       members: [],
       alarms: ['No other server was discovered'],
