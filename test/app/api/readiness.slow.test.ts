@@ -42,10 +42,10 @@ describe.concurrent('a node that has not had its first sync', () => {
   async function startGate(served: NodeWithApi) {
     const { promise: opened, resolve: open } = Promise.withResolvers<void>()
     const port = Number(served.node.addresses()[0]!.split('/')[4])
-    const proxy = createServer(async (socket) => {
-      socket.on('error', () => socket.destroy())
-      await opened
-      pipeline(socket, connect(port, '127.0.0.1'), socket, () => socket.destroy())
+    const proxy = createServer((socket) => {
+      const close = (): void => void socket.destroy()
+      socket.on('error', close)
+      void opened.then(() => pipeline(socket, connect(port, '127.0.0.1'), socket, close))
     })
     await once(proxy.listen(0, '127.0.0.1'), 'listening')
     const address = `127.0.0.1:${(proxy.address() as AddressInfo).port}`

@@ -9,13 +9,15 @@ import type { AsteriskSettings } from '../settings.ts'
 /** Inbound is from Asterisk to the cluster, and outbound is from the cluster to Asterisk. */
 export type Direction = 'inbound' | 'outbound'
 
+interface SettingExclusion {
+  readonly kind: Direction | 'local' | 'own-device' | 'spare'
+  /** The setting's name in lampfield.conf. */
+  readonly setting: string
+  readonly value: string | RegExp
+}
+
 export type Exclusion =
-  | {
-      readonly kind: Direction | 'local' | 'own-device' | 'spare'
-      /** The setting's name in lampfield.conf. */
-      readonly setting: string
-      readonly value: string | RegExp
-    }
+  | SettingExclusion
   | { readonly kind: 'own-queue'; readonly queue: string }
   | { readonly kind: 'mailbox-device' | 'own-endpoint' }
 
@@ -45,6 +47,8 @@ export function findSpareExclusion(
   return { kind: 'spare', setting: 'copy_of', value: copyOf }
 }
 
+const changeSetting = 'change that setting and restart the node'
+
 /** Returns a sentence that names the cause of an exclusion, and says what to do about it. */
 export function describeExclusion(server: string, exclusion: Exclusion): string {
   switch (exclusion.kind) {
@@ -54,22 +58,20 @@ export function describeExclusion(server: string, exclusion: Exclusion): string 
       return `${server} never shares this device, because it is the endpoint of its own node.`
     case 'own-queue':
       return `${server} shows only its own queue ${exclusion.queue}: to watch that of another server, rename one of the queues.`
-  }
-
-  const { kind, setting, value } = exclusion
-  const text = typeof value === 'string' ? value : value.source.replaceAll('\\/', '/')
-  const cause = `because of "${setting} = ${text}"`
-  const change = 'change that setting and restart the node'
-  switch (kind) {
     case 'inbound':
-      return `${server} does not publish what its Asterisk reports, ${cause}: to publish it, ${change}.`
+      return `${server} does not publish what its Asterisk reports, because of ${quote(exclusion)}: to publish it, ${changeSetting}.`
     case 'outbound':
-      return `${server} does not send this state to its Asterisk, ${cause}: to send it, ${change}.`
+      return `${server} does not send this state to its Asterisk, because of ${quote(exclusion)}: to send it, ${changeSetting}.`
     case 'local':
-      return `${server} neither publishes nor receives this state, ${cause}: to share it, ${change}.`
+      return `${server} neither publishes nor receives this state, because of ${quote(exclusion)}: to share it, ${changeSetting}.`
     case 'own-device':
-      return `${server} shows only its own state of this device, ${cause}: to watch that of another server, delete that line and restart the node.`
+      return `${server} shows only its own state of this device, because of ${quote(exclusion)}: to watch that of another server, delete that line and restart the node.`
     case 'spare':
-      return `${server} does not publish what its Asterisk reports while its main server runs, ${cause}: if it is no spare, ${change}.`
+      return `${server} does not publish what its Asterisk reports while its main server runs, because of ${quote(exclusion)}: if it is no spare, ${changeSetting}.`
   }
+}
+
+function quote({ setting, value }: SettingExclusion): string {
+  const text = typeof value === 'string' ? value : value.source.replaceAll('\\/', '/')
+  return `"${setting} = ${text}"`
 }
