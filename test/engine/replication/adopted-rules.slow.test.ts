@@ -1,17 +1,10 @@
 /** Tests nodes that adopt the rule of a channel from its publishers, which may be of the last release. */
 import { describe, expect, test } from 'vitest'
-import {
-  defineChannel,
-  isFiniteNumber,
-  maxReducer,
-  minReducer,
-  sumReducer,
-  unionReducer,
-  type NodeOptions,
-} from '../../../src/index.ts'
+import * as today from '../../../src/index.ts'
+import { isFiniteNumber, type NodeOptions } from '../../../src/index.ts'
 import { defineReaderChannel } from '../../../src/engine/model/reader-channel.ts'
 import { entityIdOf, VirtualServer } from '../../../src/testing/virtual-cluster.ts'
-import { lastRelease, libraryOf } from '../../support/releases.ts'
+import { exportsOf, lastRelease, libraryOf } from '../../support/releases.ts'
 import { FaithfulCluster } from '../../support/virtual-cluster.ts'
 
 const night = 'Custom:night'
@@ -113,7 +106,10 @@ describe.for(['today', lastRelease])('beside publishers of %s', (release) => {
     })
   })
 
-  describe("a reader of an application's channel", () => {
+  describe("a reader of an application's channel", async () => {
+    // A release recognises only its own copies of the built-in reducers.
+    const library = release === 'today' ? today : await exportsOf(lastRelease)
+    const { defineChannel, maxReducer, minReducer, sumReducer, unionReducer } = library
     const isAnything = (value: unknown): value is unknown => value !== undefined
     const isList = (value: unknown): value is string[] => Array.isArray(value)
     const startReader = (site: Site): Promise<VirtualServer> =>
@@ -176,9 +172,7 @@ describe.for(['today', lastRelease])('beside publishers of %s', (release) => {
 
     test("has only the entries under the application's own reducer, and no vote", async () => {
       const site = new Site(release)
-      // Only today's release says that a reducer is not the built-in one of the same name.
-      const name = release === 'today' ? 'sum' : 'count'
-      const reducer = { name, reduce: (entries: readonly unknown[]) => entries.length }
+      const reducer = { name: 'sum', reduce: (entries: readonly unknown[]) => entries.length }
       const options = {
         channels: [defineChannel({ name: 'rooms', value: isFiniteNumber, reducer })],
       }
@@ -200,7 +194,7 @@ describe.for(['today', lastRelease])('beside publishers of %s', (release) => {
 })
 
 describe('a reader with a store that loses power', () => {
-  const rooms = { channels: [defineChannel({ name: 'rooms', value: isFiniteNumber })] }
+  const rooms = { channels: [today.defineChannel({ name: 'rooms', value: isFiniteNumber })] }
   const reads = { channel: defineReaderChannel('rooms'), publish: false }
 
   test.for([
