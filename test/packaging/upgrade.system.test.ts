@@ -10,7 +10,7 @@ import { version } from '../../src/engine/basics/version.ts'
 import { buildDebianPackage, buildDebianPackageOf } from '../support/bundle.ts'
 import { Lan } from '../support/lan.ts'
 import { hasPrerequisites, makeTempDirectory } from '../support/machine.ts'
-import { example, root } from '../support/manual-pages.ts'
+import { root } from '../support/manual-pages.ts'
 import { debianWithAsterisk } from '../support/pbx/debian-roots.ts'
 import { DebianSystem } from '../support/pbx/debian.ts'
 import { lastRelease, supportedReleases, revisions, type Release } from '../support/releases.ts'
@@ -237,10 +237,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
         await restartUnderLoad(systems[0]!)
         await sleep(7000)
 
-        for (const system of systems) {
-          await system.run('lampfield backup /var/backups/lampfield')
-          await system.run(example('upgrade.md', 'moved_from'))
-        }
+        for (const system of systems) await system.run('lampfield backup /var/backups/lampfield')
         for (const [index, release] of releases.entries()) {
           await install(systems[index]!, release, `${release}.`)
           if (index === 0) await forgetFromEachSide()

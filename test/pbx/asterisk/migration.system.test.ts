@@ -2,7 +2,6 @@
 import { beforeAll, describe, expect, test } from 'vitest'
 import { bundleRevision } from '../../support/bundle.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
-import { example } from '../../support/manual-pages.ts'
 import { corosyncRequirement, hasCorosync, startCorosync } from '../../support/pbx/corosync.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
 import {
@@ -127,7 +126,6 @@ describe.runIf(canRun)('two servers with SIP publication', () => {
     expect(await reader.run('lampfield explain 100@default')).toContain('"mailboxes_out = ^$"')
 
     // The filters also outlast a downgrade, after which the earlier release may ask for its setup.
-    await writer.run(example('upgrade.md', 'moved_from'))
     const earlierProgram = await bundleRevision(revisions[lastRelease])
     expect(await writer.run(`node ${earlierProgram} asterisk setup --dry-run`)).toBe(
       'No file needs a change.',
