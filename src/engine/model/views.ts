@@ -54,7 +54,10 @@ export interface MemberView {
   readonly silenceMaxMs: number
   /** Whether this node has received all of the member's updates. */
   readonly complete: boolean
-  /** The number of entries that the member publishes. */
+  /**
+   * The number of entries that the member publishes. It leaves out lasting values from before the
+   * member's restart, and can leave out values in `shared_db` that all servers have received.
+   */
   readonly entries: number
   /** Human-readable messages for the alarms that concern the member. */
   readonly alarms: readonly string[]
