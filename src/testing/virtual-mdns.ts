@@ -1,5 +1,5 @@
 /**
- * Simulates when a node sends mDNS packets, as `engine/network/discovery` does. Only a faithful
+ * Simulates when a node sends mDNS packets, as `engine/libp2p/discovery` does. Only a faithful
  * network uses this. See `VirtualLan.isFaithful`.
  */
 import { every, type Clock } from '../engine/basics/clock.ts'

@@ -11,7 +11,7 @@ import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { beforeEach, describe, expect, test, vi } from 'vitest'
 import { silentLog } from '../../src/engine/basics/log.ts'
-import { resolveName } from '../../src/engine/network/resolver.ts'
+import { resolveName } from '../../src/engine/libp2p/resolver.ts'
 import {
   findConfigFile,
   readDataDirectory,

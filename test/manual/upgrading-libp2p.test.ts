@@ -1,9 +1,9 @@
-/** Checks that the table of workarounds in src/engine/network/README.md matches the code. */
+/** Checks that the table of workarounds in src/engine/libp2p/README.md matches the code. */
 import { join, relative } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { filesIn, read } from '../support/manual-pages.ts'
 
-const folder = 'src/engine/network'
+const folder = 'src/engine/libp2p'
 const page = read(join(folder, 'README.md'))
 const rows = page
   .split('\n')

@@ -9,9 +9,9 @@ import { createLibp2p } from 'libp2p'
 import { systemClock } from '../../src/engine/basics/clock.ts'
 import { silentLog } from '../../src/engine/basics/log.ts'
 import { createIdentity } from '../../src/engine/network/identity.ts'
-import { MdnsSupplement } from '../../src/engine/network/discovery/mdns-supplement.ts'
-import { Mdns } from '../../src/engine/network/discovery/mdns.ts'
-import { protocolsOf } from '../../src/engine/network/protocols.ts'
+import { MdnsSupplement } from '../../src/engine/libp2p/discovery/mdns-supplement.ts'
+import { Mdns } from '../../src/engine/libp2p/discovery/mdns.ts'
+import { protocolsOf } from '../../src/engine/libp2p/protocols.ts'
 import { Telemetry } from '../../src/engine/basics/telemetry.ts'
 
 const count = Number(process.argv[2])

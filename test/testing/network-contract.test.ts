@@ -1,6 +1,6 @@
-/** Runs the network contract on the virtual network. `engine/network/contract.system.test.ts` has libp2p. */
+/** Runs the network contract on the virtual network. `engine/libp2p/contract.system.test.ts` has libp2p. */
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { Libp2pNetwork } from '../../src/engine/network/libp2p-network.ts'
+import { Libp2pNetwork } from '../../src/engine/libp2p/libp2p-network.ts'
 import { VirtualNetwork } from '../../src/testing/virtual-network.ts'
 import { scenarios } from '../support/network-contract/scenarios.ts'
 import { runInVirtualTime } from '../support/network-contract/virtual-world.ts'

@@ -1,7 +1,7 @@
 /**
  * Checks that any connected cluster converges, whatever its topology.
  * `simulation/generators/topologies` tests this with random histories, and
- * `engine/network/convergence.system.test.ts` with real nodes.
+ * `engine/libp2p/convergence.system.test.ts` with real nodes.
  */
 import type { VirtualCluster, VirtualServer } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'

@@ -1,6 +1,6 @@
 /**
  * Tests clusters that span several sites, in virtual time. `simulation/generators/sites.ts` tests
- * them with random histories, and `engine/network/wan-links.system.test.ts` with real processes.
+ * them with random histories, and `engine/libp2p/wan-links.system.test.ts` with real processes.
  */
 import type { LineOptions, VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'

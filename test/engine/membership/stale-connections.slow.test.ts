@@ -3,7 +3,7 @@ import type { Topology } from '@libp2p/interface'
 import { describe, expect, test, vi } from 'vitest'
 import { systemClock } from '../../../src/engine/basics/clock.ts'
 import { silentLog } from '../../../src/engine/basics/log.ts'
-import { GossipStreams } from '../../../src/engine/network/workarounds/gossip-streams.ts'
+import { GossipStreams } from '../../../src/engine/libp2p/workarounds/gossip-streams.ts'
 import { Telemetry } from '../../../src/engine/basics/telemetry.ts'
 import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
 

@@ -2,9 +2,9 @@
 import { createNode, type NodeOptions } from 'lampfield'
 import { describe, expect, test } from 'vitest'
 import { silentLog } from '../../../src/engine/basics/log.ts'
-import { Libp2pNetwork } from '../../../src/engine/network/libp2p-network.ts'
+import { Libp2pNetwork } from '../../../src/engine/libp2p/libp2p-network.ts'
 import { ObservedHosts } from '../../../src/engine/network/observed-hosts.ts'
-import { resolveDnsAddress } from '../../../src/engine/network/resolver.ts'
+import { resolveDnsAddress } from '../../../src/engine/libp2p/resolver.ts'
 import { until } from '../../support/wait.ts'
 
 const undialable = [

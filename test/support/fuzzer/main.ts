@@ -1,6 +1,6 @@
 /**
  * The fuzzer of a running daemon. It sends well-formed packets with odd field values, and prints as
- * JSON how often the daemon reacted on each port. `engine/network/fuzzing.system.test.ts` runs it inside the
+ * JSON how often the daemon reacted on each port. `engine/libp2p/fuzzing.system.test.ts` runs it inside the
  * hosts of a `Lan`.
  *
  * Arguments: the seed, the duration in seconds, and the ports by name.

@@ -5,7 +5,7 @@ import { createServer } from 'node:net'
 import { generateKeyPairFromSeed } from '@libp2p/crypto/keys'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import * as dns from 'dns-packet'
-import { protocolsOf } from '../../../src/engine/network/protocols.ts'
+import { protocolsOf } from '../../../src/engine/libp2p/protocols.ts'
 import { ignoreError, type Choices, type PortFuzzer } from './choices.ts'
 import { sendOddHandshake } from './tcp.ts'
 

@@ -2,7 +2,7 @@
 import { systemClock } from '../../../src/engine/basics/clock.ts'
 import { silentLog } from '../../../src/engine/basics/log.ts'
 import { createIdentity } from '../../../src/engine/network/identity.ts'
-import { Libp2pNetwork } from '../../../src/engine/network/libp2p-network.ts'
+import { Libp2pNetwork } from '../../../src/engine/libp2p/libp2p-network.ts'
 import '../save-compile-cache.ts'
 import { callDriver, Driver, type DriverMethod, type NetworkEvent } from './driver.ts'
 

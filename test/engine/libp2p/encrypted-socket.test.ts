@@ -5,7 +5,7 @@ import {
   createCipher,
   EncryptedSocket,
   encryptSocket,
-} from '../../../src/engine/network/encrypted-socket.ts'
+} from '../../../src/engine/libp2p/encrypted-socket.ts'
 
 const key = Uint8Array.from({ length: 32 }, (_, index) => index + 1)
 

@@ -6,9 +6,9 @@ import { hash } from 'node:crypto'
 import type { ConnectionProtector, MessageStream, MultiaddrConnection } from '@libp2p/interface'
 import { byteStream } from '@libp2p/utils'
 import type { Log } from '../basics/log.ts'
-import { hostOf } from './address.ts'
+import { hostOf } from '../network/address.ts'
 import { encryptSocket } from './encrypted-socket.ts'
-import { limits } from './limits.ts'
+import { limits } from '../network/limits.ts'
 
 /**
  * Length of the key ID, which a dialling node sends first to say which cluster key it uses. The ID

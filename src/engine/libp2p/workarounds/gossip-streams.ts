@@ -17,7 +17,7 @@ import {
 } from '@libp2p/interface'
 import type { Telemetry } from '../../basics/telemetry.ts'
 import { decorate } from './decorate.ts'
-import { limits } from '../limits.ts'
+import { limits } from '../../network/limits.ts'
 
 type Registrar = GossipSubComponents['registrar']
 

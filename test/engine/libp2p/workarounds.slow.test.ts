@@ -1,5 +1,5 @@
 /**
- * Regression tests for the libp2p workarounds listed in `src/engine/network/README.md`. Each test
+ * Regression tests for the libp2p workarounds listed in `src/engine/libp2p/README.md`. Each test
  * fails if its workaround is removed.
  */
 import { once } from 'node:events'
@@ -17,15 +17,15 @@ import { createLibp2p } from 'libp2p'
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { systemClock } from '../../../src/engine/basics/clock.ts'
 import { silentLog } from '../../../src/engine/basics/log.ts'
-import { Connections } from '../../../src/engine/network/connections.ts'
-import { GossipTopic } from '../../../src/engine/network/gossip-topic.ts'
+import { Connections } from '../../../src/engine/libp2p/connections.ts'
+import { GossipTopic } from '../../../src/engine/libp2p/gossip-topic.ts'
 import { createIdentity } from '../../../src/engine/network/identity.ts'
-import { Libp2pNetwork } from '../../../src/engine/network/libp2p-network.ts'
-import { createLibp2pNode, type Libp2pNode } from '../../../src/engine/network/libp2p-node.ts'
+import { Libp2pNetwork } from '../../../src/engine/libp2p/libp2p-network.ts'
+import { createLibp2pNode, type Libp2pNode } from '../../../src/engine/libp2p/libp2p-node.ts'
 import { limits } from '../../../src/engine/network/limits.ts'
-import { protocolsOf } from '../../../src/engine/network/protocols.ts'
-import { sendSyncRequest } from '../../../src/engine/network/sync-streams.ts'
-import { createPrivateNetwork } from '../../../src/engine/network/private-network.ts'
+import { protocolsOf } from '../../../src/engine/libp2p/protocols.ts'
+import { sendSyncRequest } from '../../../src/engine/libp2p/sync-streams.ts'
+import { createPrivateNetwork } from '../../../src/engine/libp2p/private-network.ts'
 import { Telemetry } from '../../../src/engine/basics/telemetry.ts'
 import { idleHandlers } from '../../support/idle-handlers.ts'
 import { sleep } from '../../support/wait.ts'

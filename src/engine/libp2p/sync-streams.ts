@@ -7,8 +7,8 @@ import type { Connection, Stream, StreamMessageEvent } from '@libp2p/interface'
 import * as lp from 'it-length-prefixed'
 import { pipe } from 'it-pipe'
 import { LampfieldError } from '../model/error.ts'
-import { limits } from './limits.ts'
-import { maxFrameBytes, maxPartBytes } from './network.ts'
+import { limits } from '../network/limits.ts'
+import { maxFrameBytes, maxPartBytes } from '../network/network.ts'
 
 /** Maximum number of concurrent syncs on a connection, in each direction. */
 export const maxSyncStreams = 256

@@ -7,7 +7,7 @@ import type { Connection, MultiaddrConnection, PeerId } from '@libp2p/interface'
 import { peerIdFromString } from '@libp2p/peer-id'
 import type { Telemetry } from '../basics/telemetry.ts'
 import type { Libp2pNode } from './libp2p-node.ts'
-import { limits } from './limits.ts'
+import { limits } from '../network/limits.ts'
 import { Pinger } from './pings.ts'
 
 /** Delay before a peer that has no connection is deleted from libp2p's peer store. */

@@ -5,7 +5,7 @@
  */
 import { createSocket, type Socket } from 'node:dgram'
 import { once } from 'node:events'
-import type { NetworkInterface } from '../interfaces.ts'
+import type { NetworkInterface } from '../../network/interfaces.ts'
 
 const mdnsPort = 5353
 const multicastGroups = { udp4: '224.0.0.251', udp6: 'ff02::fb' } as const

@@ -1,6 +1,6 @@
 /** Recognises the IP addresses that are not routable on the Internet. */
 import { BlockList, isIP } from 'node:net'
-import { hostOf } from './address.ts'
+import { hostOf } from '../network/address.ts'
 
 const familyOf = (host: string): 'ipv4' | 'ipv6' => (isIP(host) === 6 ? 'ipv6' : 'ipv4')
 

@@ -15,9 +15,9 @@ import { mdns, type MulticastDNSComponents } from '@libp2p/mdns'
 import { multiaddr, type Multiaddr } from '@multiformats/multiaddr'
 import type { Packet } from 'dns-packet'
 import type { Telemetry } from '../../basics/telemetry.ts'
-import { isDialable, reachableAddresses } from '../address.ts'
+import { isDialable, reachableAddresses } from '../../network/address.ts'
 import { isPrivateAddress } from '../private-address.ts'
-import { isOnLocalNetwork } from '../interfaces.ts'
+import { isOnLocalNetwork } from '../../network/interfaces.ts'
 import { decorate } from '../workarounds/decorate.ts'
 
 /**

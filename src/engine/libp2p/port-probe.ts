@@ -4,7 +4,7 @@
  */
 import { connect } from 'node:net'
 import { onAbort } from '../basics/abort.ts'
-import { hostOf, portOf } from './address.ts'
+import { hostOf, portOf } from '../network/address.ts'
 
 export type PortProbeResult = 'refused' | 'unreachable' | 'closed' | 'open'
 

@@ -4,7 +4,7 @@
  */
 import type { Connection, Stream } from '@libp2p/interface'
 import type { Telemetry } from '../basics/telemetry.ts'
-import { limits } from './limits.ts'
+import { limits } from '../network/limits.ts'
 
 /** Sends pings on one connection and measures their round-trip time. */
 export class Pinger {

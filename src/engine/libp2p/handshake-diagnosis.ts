@@ -9,9 +9,9 @@
 import type { Log } from '../basics/log.ts'
 import type { Wording } from '../model/wording.ts'
 import type { Telemetry } from '../basics/telemetry.ts'
-import { hostOf } from './address.ts'
-import { limits } from './limits.ts'
-import type { ConnectFailure } from './network.ts'
+import { hostOf } from '../network/address.ts'
+import { limits } from '../network/limits.ts'
+import type { ConnectFailure } from '../network/network.ts'
 import { probePort } from './port-probe.ts'
 
 /** Limits the memory and the warnings on a network with many nodes of other clusters. */

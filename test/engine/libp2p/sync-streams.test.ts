@@ -8,10 +8,10 @@ import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { systemClock } from '../../../src/engine/basics/clock.ts'
 import { silentLog } from '../../../src/engine/basics/log.ts'
 import { createIdentity } from '../../../src/engine/network/identity.ts'
-import { createLibp2pNode, type Libp2pNode } from '../../../src/engine/network/libp2p-node.ts'
+import { createLibp2pNode, type Libp2pNode } from '../../../src/engine/libp2p/libp2p-node.ts'
 import { limits } from '../../../src/engine/network/limits.ts'
 import { maxFrameBytes } from '../../../src/engine/network/network.ts'
-import { sendSyncRequest, serveSyncRequest } from '../../../src/engine/network/sync-streams.ts'
+import { sendSyncRequest, serveSyncRequest } from '../../../src/engine/libp2p/sync-streams.ts'
 import { Telemetry } from '../../../src/engine/basics/telemetry.ts'
 
 afterEach(() => {

@@ -4,7 +4,7 @@
  * neither close such a connection as unused nor dial a host that is already connecting.
  */
 import type { MultiaddrConnection } from '@libp2p/interface'
-import { hostOf } from './address.ts'
+import { hostOf } from '../network/address.ts'
 
 interface PendingConnection {
   readonly socket: MultiaddrConnection

@@ -7,12 +7,12 @@ import { hash } from 'node:crypto'
 import { gossipsub, TopicValidatorResult, type Message } from '@chainsafe/libp2p-gossipsub'
 import type { PeerId } from '@libp2p/interface'
 import type { Telemetry } from '../basics/telemetry.ts'
-import { withoutPort } from './address.ts'
+import { withoutPort } from '../network/address.ts'
 import type { Connections } from './connections.ts'
 import { decorate } from './workarounds/decorate.ts'
 import { GossipStreams, type ReplaceConnection } from './workarounds/gossip-streams.ts'
 import type { Libp2pNode } from './libp2p-node.ts'
-import { maxPublishBytes, type NetworkHandlers } from './network.ts'
+import { maxPublishBytes, type NetworkHandlers } from '../network/network.ts'
 
 export class GossipTopic {
   readonly counts = { messagesIn: 0, messagesOut: 0, bytesIn: 0, bytesOut: 0 }

@@ -5,7 +5,7 @@
 import { createNode, type Node, type NodeOptions } from 'lampfield'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { readOptions } from '../../../src/engine/options.ts'
-import { Libp2pNetwork } from '../../../src/engine/network/libp2p-network.ts'
+import { Libp2pNetwork } from '../../../src/engine/libp2p/libp2p-network.ts'
 import { fullTest } from '../../support/full-level.ts'
 import { sleep, until } from '../../support/wait.ts'
 import { startCluster } from '../../support/servers.ts'

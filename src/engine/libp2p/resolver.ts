@@ -11,7 +11,7 @@ import { lookup } from 'node:dns/promises'
 import { isIP } from 'node:net'
 import { setImmediate } from 'node:timers/promises'
 import { promisify } from 'node:util'
-import { isDialable } from './address.ts'
+import { isDialable } from '../network/address.ts'
 
 /** Exit code of `getent` when the name has no address. */
 const notFoundExitCode = 2

@@ -9,7 +9,7 @@ import { randomBytes } from 'node:crypto'
 import type { AbortOptions, MultiaddrConnection } from '@libp2p/interface'
 import { AbstractMultiaddrConnection, byteStream, type SendResult } from '@libp2p/utils'
 import { xsalsa20 } from '@noble/ciphers/salsa.js'
-import { limits } from './limits.ts'
+import { limits } from '../network/limits.ts'
 
 const nonceBytes = 24
 const blockBytes = 64

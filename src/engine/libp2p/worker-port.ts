@@ -11,7 +11,7 @@ import { onAbort } from '../basics/abort.ts'
 import { sleep, systemClock } from '../basics/clock.ts'
 import type { Log } from '../basics/log.ts'
 import type { Telemetry } from '../basics/telemetry.ts'
-import { portOf, withoutPort } from './address.ts'
+import { portOf, withoutPort } from '../network/address.ts'
 
 const retryIntervalMs = 1000
 /** A shorter wait for a configured port is part of each reload, and needs no warning. */
