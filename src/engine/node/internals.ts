@@ -17,7 +17,7 @@ import type { Settings } from '../options.ts'
 import type { Engine } from '../runtime/engine.ts'
 import type { Lifecycle } from '../runtime/lifecycle.ts'
 import type { Monitor, MonitorPlugins } from '../runtime/monitor.ts'
-import type { Readiness } from '../runtime/readiness.ts'
+import type { Readiness } from '../runtime/joining/readiness.ts'
 
 interface InternalsDependencies {
   readonly settings: Pick<Settings, 'log' | 'clock' | 'channels'>

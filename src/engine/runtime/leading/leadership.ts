@@ -2,19 +2,19 @@
  * The calls of `Node.lead` on this node, with their candidacies and conditions. The README of
  * `membership/election` explains the rules.
  */
-import type { Symptom } from '../model/condition.ts'
-import { onAbort, type Cancel } from '../basics/abort.ts'
-import { sleep } from '../basics/clock.ts'
+import type { Symptom } from '../../model/condition.ts'
+import { onAbort, type Cancel } from '../../basics/abort.ts'
+import { sleep } from '../../basics/clock.ts'
 import {
   runUnlessAborted,
   throwIfAborted,
   Waiters,
   withCombinedSignal,
   withStopSignal,
-} from '../basics/waiting.ts'
-import type { InspectedNode } from '../inspection/inspected.ts'
-import type { DescribedCandidacy } from '../membership/description.ts'
-import type { Member } from '../membership/member.ts'
+} from '../../basics/waiting.ts'
+import type { InspectedNode } from '../../inspection/inspected.ts'
+import type { DescribedCandidacy } from '../../membership/description.ts'
+import type { Member } from '../../membership/member.ts'
 import { Candidacy } from './candidacy.ts'
 import { LeaderTask, type LeadRequest } from './leader-task.ts'
 

@@ -1,8 +1,8 @@
 /** Explains why a call of `Node.lead` does not run its task, or could run it on two servers. */
-import type { Symptom } from '../model/condition.ts'
-import type { InspectedNode } from '../inspection/inspected.ts'
-import { findLeader } from '../inspection/members.ts'
-import { countVotes, isMajority, publishes } from '../membership/election/leader.ts'
+import type { Symptom } from '../../model/condition.ts'
+import type { InspectedNode } from '../../inspection/inspected.ts'
+import { findLeader } from '../../inspection/members.ts'
+import { countVotes, isMajority, publishes } from '../../membership/election/leader.ts'
 
 export function electionSymptomOf(
   node: InspectedNode,

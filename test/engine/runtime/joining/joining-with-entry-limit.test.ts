@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster } from '../../../support/virtual-cluster.ts'
 
 const channels = ['shared_db'] as const
 

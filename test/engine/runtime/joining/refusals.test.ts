@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
-import { createSeed, type Seed } from '../../../src/engine/membership/connectivity/seed.ts'
-import { Refusals } from '../../../src/engine/runtime/refusals.ts'
-import { FaithfulCluster } from '../../support/virtual-cluster.ts'
+import { createSeed, type Seed } from '../../../../src/engine/membership/connectivity/seed.ts'
+import { Refusals } from '../../../../src/engine/runtime/joining/refusals.ts'
+import { FaithfulCluster } from '../../../support/virtual-cluster.ts'
 
 const host = '10.0.0.1'
 

@@ -5,7 +5,7 @@ import {
   type JoinBlocker,
   type JoinInputs,
   type JoinSource,
-} from '../../../src/engine/runtime/join-verdict.ts'
+} from '../../../../src/engine/runtime/joining/join-verdict.ts'
 
 const searching: JoinSource = {
   reach: 'connected',

@@ -1,6 +1,6 @@
 /**
  * Decides whether this node has the lasting values of its cluster. The row numbers are those of the
- * table under "Completeness" in this folder's `README.md`.
+ * table under "Completeness" in this folder's `../README.md`.
  *
  * Joining is a separate question: a node joins after a bounded wait, so that it can work, even
  * if it still lacks the values.

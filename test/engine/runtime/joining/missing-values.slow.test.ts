@@ -1,7 +1,7 @@
 /** Tests when a new node reports that it lacks the values of its cluster, and what ends that. */
 import type { VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster } from '../../../support/virtual-cluster.ts'
 
 const db = 'shared_db'
 const channels = [db]

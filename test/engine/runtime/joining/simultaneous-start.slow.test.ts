@@ -1,13 +1,13 @@
 /** Counts the work of a cluster whose servers all start at once, as after a power cut. */
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest'
-import { GossipMessage, SyncRequest } from '../../../src/engine/feed/messages.ts'
-import { Memberlist } from '../../../src/engine/membership/memberlist.ts'
-import { SyncClient } from '../../../src/engine/replication/sync/client.ts'
-import { SyncScheduler } from '../../../src/engine/replication/sync/scheduler.ts'
-import { JoinSources } from '../../../src/engine/runtime/join-sources.ts'
-import { VirtualNetwork } from '../../../src/testing/virtual-network.ts'
-import { FaithfulCluster, startVirtualCluster } from '../../support/virtual-cluster.ts'
-import { waitUntil } from '../../support/virtual-wait.ts'
+import { GossipMessage, SyncRequest } from '../../../../src/engine/feed/messages.ts'
+import { Memberlist } from '../../../../src/engine/membership/memberlist.ts'
+import { SyncClient } from '../../../../src/engine/replication/sync/client.ts'
+import { SyncScheduler } from '../../../../src/engine/replication/sync/scheduler.ts'
+import { JoinSources } from '../../../../src/engine/runtime/joining/join-sources.ts'
+import { VirtualNetwork } from '../../../../src/testing/virtual-network.ts'
+import { FaithfulCluster, startVirtualCluster } from '../../../support/virtual-cluster.ts'
+import { waitUntil } from '../../../support/virtual-wait.ts'
 
 afterEach(() => void vi.restoreAllMocks())
 

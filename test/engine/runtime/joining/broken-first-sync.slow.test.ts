@@ -1,8 +1,8 @@
 /** Tests the rules for joining that apply only if a first sync fails. */
 import { describe, expect, test } from 'vitest'
-import { every } from '../../../src/engine/basics/clock.ts'
-import { failSyncs, interruptSync } from '../../support/sync-faults.ts'
-import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
+import { every } from '../../../../src/engine/basics/clock.ts'
+import { failSyncs, interruptSync } from '../../../support/sync-faults.ts'
+import { addServers, FaithfulCluster } from '../../../support/virtual-cluster.ts'
 
 const db = 'shared_db'
 const channels = [db]

@@ -1,9 +1,9 @@
 /** Tests when a new node becomes ready as a new cluster, although configured hosts are silent. */
 import { defineChannel, isFiniteNumber, type NodeOptions } from 'lampfield'
 import { describe, expect, test, vi } from 'vitest'
-import { sleep } from '../../../src/engine/basics/clock.ts'
-import { VirtualNetwork } from '../../../src/testing/virtual-network.ts'
-import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
+import { sleep } from '../../../../src/engine/basics/clock.ts'
+import { VirtualNetwork } from '../../../../src/testing/virtual-network.ts'
+import { addServers, FaithfulCluster } from '../../../support/virtual-cluster.ts'
 
 const prices = defineChannel({ name: 'prices', value: isFiniteNumber, lasting: true })
 const online = defineChannel({ name: 'online', value: isFiniteNumber })

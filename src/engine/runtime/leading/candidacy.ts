@@ -1,9 +1,9 @@
 /** This node's candidacy for leading one channel. All calls of `Node.lead` for the channel share it. */
-import type { Clock } from '../basics/clock.ts'
-import type { DescribedCandidacy } from '../membership/description.ts'
-import { candidacyOf, leaderOf } from '../membership/election/leader.ts'
-import type { Member } from '../membership/member.ts'
-import type { Memberlist } from '../membership/memberlist.ts'
+import type { Clock } from '../../basics/clock.ts'
+import type { DescribedCandidacy } from '../../membership/description.ts'
+import { candidacyOf, leaderOf } from '../../membership/election/leader.ts'
+import type { Member } from '../../membership/member.ts'
+import type { Memberlist } from '../../membership/memberlist.ts'
 
 /**
  * Why a call no longer holds the candidacy:

@@ -1,8 +1,8 @@
 /** The last step of `Node.start`, which waits until the node has joined its cluster. */
-import { LampfieldError } from '../model/error.ts'
-import { sleep } from '../basics/clock.ts'
-import type { Seeds } from '../membership/connectivity/seeds.ts'
-import type { Settings } from '../options.ts'
+import { LampfieldError } from '../../model/error.ts'
+import { sleep } from '../../basics/clock.ts'
+import type { Seeds } from '../../membership/connectivity/seeds.ts'
+import type { Settings } from '../../options.ts'
 import type { Readiness } from './readiness.ts'
 
 /**

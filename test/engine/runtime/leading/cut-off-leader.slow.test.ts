@@ -1,9 +1,9 @@
 /** Checks that a leader with a quorum notices its isolation, although it pings only two neighbours. */
 import type { VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { roundsAtLevel } from '../../support/level.ts'
-import { FaithfulCluster } from '../../support/virtual-cluster.ts'
-import { waitUntil } from '../../support/virtual-wait.ts'
+import { roundsAtLevel } from '../../../support/level.ts'
+import { FaithfulCluster } from '../../../support/virtual-cluster.ts'
+import { waitUntil } from '../../../support/virtual-wait.ts'
 
 const servers = 16
 const seeds = Array.from({ length: roundsAtLevel(10) }, (_, index) => index + 1)

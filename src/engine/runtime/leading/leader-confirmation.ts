@@ -9,12 +9,12 @@
  * A member that has confirmed A dates a new candidacy later than A's. If it already has an earlier
  * one, or has started the task, then A learns that from the same sync.
  */
-import { sleep } from '../basics/clock.ts'
-import type { InspectedNode } from '../inspection/inspected.ts'
-import { canBeAsked } from '../inspection/members.ts'
-import { candidacyOf, publishes } from '../membership/election/leader.ts'
-import { isDescribed, type Member } from '../membership/member.ts'
-import { feedLengthIn } from '../replication/sync/client.ts'
+import { sleep } from '../../basics/clock.ts'
+import type { InspectedNode } from '../../inspection/inspected.ts'
+import { canBeAsked } from '../../inspection/members.ts'
+import { candidacyOf, publishes } from '../../membership/election/leader.ts'
+import { isDescribed, type Member } from '../../membership/member.ts'
+import { feedLengthIn } from '../../replication/sync/client.ts'
 
 /** How often a new leader looks whether the other servers have confirmed it. */
 const pollIntervalMs = 20

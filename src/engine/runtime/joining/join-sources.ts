@@ -2,15 +2,15 @@
  * Classifies the members for a starting node: which of them it waits for, and whose values it may
  * still lack. `readiness.ts` passes the results to the two decision tables.
  */
-import type { Clock } from '../basics/clock.ts'
-import type { ConnectivityDiagnosis } from '../membership/connectivity/diagnosis.ts'
-import { handshakeTimeoutMs, type Seed } from '../membership/connectivity/seed.ts'
-import { ownAddressesOf, type Seeds } from '../membership/connectivity/seeds.ts'
-import { isDeadOrLeft } from '../membership/liveness/health.ts'
-import { isDescribed, type Member } from '../membership/member.ts'
-import type { Memberlist } from '../membership/memberlist.ts'
-import { limits } from '../network/limits.ts'
-import type { SyncClient } from '../replication/sync/client.ts'
+import type { Clock } from '../../basics/clock.ts'
+import type { ConnectivityDiagnosis } from '../../membership/connectivity/diagnosis.ts'
+import { handshakeTimeoutMs, type Seed } from '../../membership/connectivity/seed.ts'
+import { ownAddressesOf, type Seeds } from '../../membership/connectivity/seeds.ts'
+import { isDeadOrLeft } from '../../membership/liveness/health.ts'
+import { isDescribed, type Member } from '../../membership/member.ts'
+import type { Memberlist } from '../../membership/memberlist.ts'
+import { limits } from '../../network/limits.ts'
+import type { SyncClient } from '../../replication/sync/client.ts'
 import type { JoinSource } from './join-verdict.ts'
 
 export interface MemberSource extends JoinSource {

@@ -1,6 +1,6 @@
 /**
  * Decides whether a starting node has joined. The decision is a pure function of the facts that
- * `readiness.ts` gathers. The rules are listed under "Joining" in this folder's `README.md`.
+ * `readiness.ts` gathers. The rules are listed under "Joining" in this folder's `../README.md`.
  *
  * Completing a sync with a neighbour is not enough, because that neighbour may not have the
  * cluster's values yet either. For example:
@@ -12,7 +12,7 @@
  * B therefore waits for its seed, and tells C that it is still `fetching`. C keeps syncing with B
  * until B has finished.
  */
-import type { JoinStage } from '../feed/messages.ts'
+import type { JoinStage } from '../../feed/messages.ts'
 
 /** A _source_ is another node from which a joining node may receive states. */
 export interface JoinSource {

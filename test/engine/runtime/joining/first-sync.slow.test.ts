@@ -1,11 +1,11 @@
 /** Tests a new node whose only peer completes a handshake, and then does not send its values. */
 import { describe, expect, test } from 'vitest'
-import { ApiServer } from '../../../src/app/api/server.ts'
-import { silentLog } from '../../../src/engine/basics/log.ts'
-import { cli } from '../../support/cli.ts'
-import { makeTempDirectory } from '../../support/machine.ts'
-import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
-import { waitUntil } from '../../support/virtual-wait.ts'
+import { ApiServer } from '../../../../src/app/api/server.ts'
+import { silentLog } from '../../../../src/engine/basics/log.ts'
+import { cli } from '../../../support/cli.ts'
+import { makeTempDirectory } from '../../../support/machine.ts'
+import { addServers, FaithfulCluster } from '../../../support/virtual-cluster.ts'
+import { waitUntil } from '../../../support/virtual-wait.ts'
 
 const db = 'shared_db'
 

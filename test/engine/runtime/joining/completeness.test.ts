@@ -4,7 +4,7 @@ import {
   nextCompleteness,
   type Completeness,
   type CompletenessInputs,
-} from '../../../src/engine/runtime/completeness.ts'
+} from '../../../../src/engine/runtime/joining/completeness.ts'
 
 const firstNode: CompletenessInputs = {
   hasSyncedWithComplete: false,

@@ -2,11 +2,11 @@
  * Tracks the configured peers that refuse this node's cluster key or cluster name. Servers that only
  * mDNS has found do not count, because separate clusters can share a network.
  */
-import type { Clock } from '../basics/clock.ts'
-import type { Seed } from '../membership/connectivity/seed.ts'
-import type { Seeds } from '../membership/connectivity/seeds.ts'
-import { formatPeerAddress, hostOf } from '../network/address.ts'
-import type { ConnectFailure } from '../network/network.ts'
+import type { Clock } from '../../basics/clock.ts'
+import type { Seed } from '../../membership/connectivity/seed.ts'
+import type { Seeds } from '../../membership/connectivity/seeds.ts'
+import { formatPeerAddress, hostOf } from '../../network/address.ts'
+import type { ConnectFailure } from '../../network/network.ts'
 import type { Lack } from './completeness.ts'
 
 /** A peer that has not refused this node for this long is gone. Seeds are dialled more often. */

@@ -2,9 +2,9 @@
  * Decides whether enough of the configured hosts have answered to rule out that a firewall hides the
  * cluster. A closed port is an answer, because it shows that no node is there.
  */
-import type { Seed } from '../membership/connectivity/seed.ts'
-import type { Seeds } from '../membership/connectivity/seeds.ts'
-import { formatPeerAddress, hostOf } from '../network/address.ts'
+import type { Seed } from '../../membership/connectivity/seed.ts'
+import type { Seeds } from '../../membership/connectivity/seeds.ts'
+import { formatPeerAddress, hostOf } from '../../network/address.ts'
 
 export interface UnansweredHost {
   readonly peer: string

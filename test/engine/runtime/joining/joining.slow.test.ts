@@ -4,10 +4,10 @@
 import { createNode, defineChannel } from 'lampfield'
 import type { VirtualCluster, VirtualServer } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
-import { cases, runCase } from '../../simulation/everyday/comparison.ts'
-import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
-import { atFullLevel } from '../../support/level.ts'
-import { interruptSync } from '../../support/sync-faults.ts'
+import { cases, runCase } from '../../../simulation/everyday/comparison.ts'
+import { addServers, FaithfulCluster } from '../../../support/virtual-cluster.ts'
+import { atFullLevel } from '../../../support/level.ts'
+import { interruptSync } from '../../../support/sync-faults.ts'
 
 const db = 'shared_db'
 const channels = [db]

@@ -5,9 +5,9 @@ import { once } from 'node:events'
 import { connect, createServer, type AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { silentLog } from '../../../src/engine/basics/log.ts'
-import { makeTempDirectory } from '../../support/machine.ts'
-import { until } from '../../support/wait.ts'
+import { silentLog } from '../../../../src/engine/basics/log.ts'
+import { makeTempDirectory } from '../../../support/machine.ts'
+import { until } from '../../../support/wait.ts'
 
 const isString = (value: unknown): value is string => typeof value === 'string'
 const flags = defineChannel({ name: 'flags', value: isString, lasting: true })

@@ -2,10 +2,10 @@ import { hash } from 'node:crypto'
 import { defineChannel, isFiniteNumber } from 'lampfield'
 import type { VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { onAbort } from '../../../src/engine/basics/abort.ts'
-import { sleep } from '../../../src/engine/basics/clock.ts'
-import { sizeAtLevel } from '../../support/level.ts'
-import { FaithfulCluster } from '../../support/virtual-cluster.ts'
+import { onAbort } from '../../../../src/engine/basics/abort.ts'
+import { sleep } from '../../../../src/engine/basics/clock.ts'
+import { sizeAtLevel } from '../../../support/level.ts'
+import { FaithfulCluster } from '../../../support/virtual-cluster.ts'
 
 const jobs = defineChannel({ name: 'jobs', value: isFiniteNumber, lasting: true })
 
