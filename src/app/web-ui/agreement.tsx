@@ -6,10 +6,10 @@ import type { JSX } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import { formatConditions, type Condition } from '../../engine/model/condition.ts'
 import type { Check } from '../api/schemas.ts'
-import { useQuery, type QueryResult } from './api.ts'
+import { useQuery, type QueryResult } from './data/api.ts'
 import { CheckDialog } from './dialogs/check.tsx'
-import { isLiveMember } from './absent-servers.ts'
-import type { LiveCluster } from './live-cluster.ts'
+import { isLiveMember } from './data/absent-servers.ts'
+import type { LiveCluster } from './data/live-cluster.ts'
 import { formatTime, formatCount } from './format.ts'
 
 /**

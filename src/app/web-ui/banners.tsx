@@ -4,7 +4,7 @@
  */
 import type { ComponentChildren, JSX } from 'preact'
 import { formatCondition, formatConditions, type Condition } from '../../engine/model/condition.ts'
-import type { LiveCluster } from './live-cluster.ts'
+import type { LiveCluster } from './data/live-cluster.ts'
 import { formatTime } from './format.ts'
 
 /** The most dead servers whose alarms are spelled out. A partition can cut off hundreds. */

@@ -1,7 +1,7 @@
 /** Formats states, values, counts and times for display in the web UI. */
 import { findBuiltInChannel } from '../../pbx/states/built-in-channels.ts'
 import type { DeviceState } from '../../pbx/states/device-state.ts'
-import type { KeyState } from './state-store.ts'
+import type { KeyState } from './data/state-store.ts'
 
 /**
  * The display label of each device state. The legend above the lamp grid lists the states in this

@@ -3,11 +3,11 @@
  * value. A node cannot refuse such an edit, because the other write may reach it much later.
  */
 import type { JSX } from 'preact'
-import { useQuery } from './api.ts'
+import { useQuery } from './data/api.ts'
 import { describeContent } from './format.ts'
-import type { LiveCluster } from './live-cluster.ts'
+import type { LiveCluster } from './data/live-cluster.ts'
 import { DismissibleBanner } from './notices.tsx'
-import { isSameContent, type KeyContent } from './value-edits.ts'
+import { isSameContent, type KeyContent } from './data/value-edits.ts'
 
 interface OverruledEditProps {
   readonly edit: KeyContent

@@ -10,8 +10,8 @@ import {
   type UserFeatureName,
 } from '../../pbx/states/user-features.ts'
 import { formatCount } from './format.ts'
-import { withoutContext, type Person } from './phone-book.ts'
-import type { KeyState, StateStore } from './state-store.ts'
+import { withoutContext, type Person } from './data/phone-book.ts'
+import type { KeyState, StateStore } from './data/state-store.ts'
 
 export interface Note {
   readonly kind: UserFeatureName | 'call' | 'pause' | 'voicemail'

@@ -2,9 +2,9 @@ import { describe, expect, test } from 'vitest'
 import { deviceStates, type DeviceState } from '../../../src/index.ts'
 import { abbreviateName } from '../../../src/app/web-ui/format.ts'
 import { statusesOf, type PersonStatus } from '../../../src/app/web-ui/person-status.ts'
-import { PhoneBook } from '../../../src/app/web-ui/phone-book.ts'
+import { PhoneBook } from '../../../src/app/web-ui/data/phone-book.ts'
 import { createSearchFilter } from '../../../src/app/web-ui/search.ts'
-import { StateStore } from '../../../src/app/web-ui/state-store.ts'
+import { StateStore } from '../../../src/app/web-ui/data/state-store.ts'
 
 type Lamps = Readonly<Record<string, DeviceState>>
 

@@ -3,10 +3,10 @@
  */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
-import type { LiveCluster } from '../live-cluster.ts'
+import type { LiveCluster } from '../data/live-cluster.ts'
 import { DisplayName, IsolatedText } from '../marks.tsx'
-import type { PhoneBook } from '../phone-book.ts'
-import type { FeedEvent } from '../recent-events.ts'
+import type { PhoneBook } from '../data/phone-book.ts'
+import type { FeedEvent } from '../data/recent-events.ts'
 import type { Searchable } from '../search.ts'
 import { formatTime, formatStatus, formatValue } from '../format.ts'
 import { PagedList, type SearchableCardProps } from './list.tsx'

@@ -4,7 +4,7 @@
  */
 import type { ComponentChildren, JSX } from 'preact'
 import { useState } from 'preact/hooks'
-import type { LiveCluster } from '../live-cluster.ts'
+import type { LiveCluster } from '../data/live-cluster.ts'
 import type { SearchFilter } from '../search.ts'
 
 /** Number of items that a list shows at first, and that each click on "Show more" adds. */

@@ -5,7 +5,7 @@
 import type { JSX } from 'preact'
 import { DisplayName, IsolatedText } from '../marks.tsx'
 import { formatValue } from '../format.ts'
-import { mergeAliases } from '../mailbox-aliases.ts'
+import { mergeAliases } from '../data/mailbox-aliases.ts'
 import { voicemailLabels } from '../search.ts'
 import { cardClassOf, formatMatchCount, PagedList, type SearchableCardProps } from './list.tsx'
 

@@ -5,7 +5,7 @@
 import type { JSX } from 'preact'
 import { maxServersOnMap } from '../../api/inspection/connections.ts'
 import type { Member } from '../../api/schemas.ts'
-import { isLiveMember, type Servers } from '../absent-servers.ts'
+import { isLiveMember, type Servers } from '../data/absent-servers.ts'
 import { abbreviateName } from '../format.ts'
 
 interface MapPoint {

@@ -9,7 +9,7 @@ import {
   type ServerRef,
   type Servers,
   type UnlistedServer,
-} from '../absent-servers.ts'
+} from '../data/absent-servers.ts'
 import { IsolatedText } from '../marks.tsx'
 import { formatCount, formatShortTime, formatDuration, formatStatus } from '../format.ts'
 import { ServerMap } from './server-map.tsx'

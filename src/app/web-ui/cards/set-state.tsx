@@ -5,11 +5,11 @@
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import type { DeviceState } from '../../../pbx/states/device-state.ts'
-import { describeFailure, fetchJson, sendRequest } from '../api.ts'
+import { describeFailure, fetchJson, sendRequest } from '../data/api.ts'
 import { logFailure } from '../browser.ts'
 import { withdrawLabelOf, withdrawState } from '../dialogs/switch.tsx'
 import { stateLabelOf, stateLabels } from '../format.ts'
-import type { LiveCluster } from '../live-cluster.ts'
+import type { LiveCluster } from '../data/live-cluster.ts'
 import { useNotices } from '../notices.tsx'
 
 interface SetStateCardProps {

@@ -4,7 +4,7 @@ import { useMemo, useState } from 'preact/hooks'
 import { ValueEditor } from '../dialogs/value-editor.tsx'
 import { IsolatedText } from '../marks.tsx'
 import { formatExpiryNote } from '../format.ts'
-import type { KeyContent } from '../value-edits.ts'
+import type { KeyContent } from '../data/value-edits.ts'
 import { cardClassOf, formatMatchCount, PagedList, type SearchableCardProps } from './list.tsx'
 
 interface ValuesCardProps extends SearchableCardProps {

@@ -4,7 +4,7 @@
  */
 import type { JSX } from 'preact'
 import type { Check } from '../../api/schemas.ts'
-import type { QueryResult } from '../api.ts'
+import type { QueryResult } from '../data/api.ts'
 import { ErrorMessage, Dialog } from './dialog.tsx'
 
 interface CheckDialogProps extends QueryResult<Check> {

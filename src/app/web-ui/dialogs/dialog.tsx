@@ -4,7 +4,7 @@
  */
 import type { ComponentChildren, JSX } from 'preact'
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
-import { describeFailure } from '../api.ts'
+import { describeFailure } from '../data/api.ts'
 import { listSurroundings, restoreFocus } from '../focus.ts'
 import { useNotices } from '../notices.tsx'
 

@@ -1,10 +1,10 @@
 /** The dialog that opens when the user clicks a person's lamp. It lists her devices. */
 import type { JSX } from 'preact'
 import { formatShortTime, stateLabelOf } from '../format.ts'
-import type { LiveCluster } from '../live-cluster.ts'
+import type { LiveCluster } from '../data/live-cluster.ts'
 import { DisplayName, IsolatedText, Notes, StateIcon } from '../marks.tsx'
 import { statusesOf } from '../person-status.ts'
-import type { KeyState } from '../state-store.ts'
+import type { KeyState } from '../data/state-store.ts'
 import { Dialog } from './dialog.tsx'
 
 interface PersonDialogProps {

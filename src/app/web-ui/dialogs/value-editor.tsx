@@ -3,7 +3,7 @@ import type { JSX } from 'preact'
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
 import { logFailure } from '../browser.ts'
 import { describeContent, formatTime } from '../format.ts'
-import type { LiveCluster } from '../live-cluster.ts'
+import type { LiveCluster } from '../data/live-cluster.ts'
 import { IsolatedText } from '../marks.tsx'
 import { useNotices } from '../notices.tsx'
 import {
@@ -14,7 +14,7 @@ import {
   writeContent,
   type KeyContent,
   type SeenContent,
-} from '../value-edits.ts'
+} from '../data/value-edits.ts'
 import { ErrorMessage, Dialog, useAction } from './dialog.tsx'
 import { ExpiryField } from './expiry-field.tsx'
 

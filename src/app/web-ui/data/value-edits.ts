@@ -1,6 +1,6 @@
 /** Reads and writes one shared value, without ever replacing a write that the user has not seen. */
-import { parseCallerId, splitNumbers } from '../../pbx/states/phone-number.ts'
-import { databaseKeyErrorMessage } from '../../pbx/states/database.ts'
+import { parseCallerId, splitNumbers } from '../../../pbx/states/phone-number.ts'
+import { databaseKeyErrorMessage } from '../../../pbx/states/database.ts'
 import {
   ConflictError,
   fetchJson,

@@ -2,14 +2,14 @@
  * Finds the people behind devices, mailboxes and hints. A person is an extension that has at least
  * one device, and a name in the shared value `people/NUMBER`, or else in `cidname/NUMBER`.
  */
-import type { Hint } from '../api/schemas.ts'
+import type { Hint } from '../../api/schemas.ts'
 import {
   findOwner,
   hintDevicesOf,
   isPhoneWithNumber,
   memberOfQueuePause,
-} from '../../pbx/states/user-devices.ts'
-import { groupBy } from './group-by.ts'
+} from '../../../pbx/states/user-devices.ts'
+import { groupBy } from '../group-by.ts'
 import type { StateStore } from './state-store.ts'
 
 export const technologyPrefixPattern = /^([^/:@]+)[/:](?=.)/

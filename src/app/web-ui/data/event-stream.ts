@@ -2,10 +2,10 @@
  * Receives the daemon's server-sent events in the web UI. The first connection starts with a
  * snapshot of the cluster state, and a reconnect normally resumes after the last event received.
  */
-import type { EndEvent, OwnerEvent, ResetEvent, SnapshotEvent } from '../api/schemas.ts'
-import { buildRequest } from '../api/route-table.ts'
+import type { EndEvent, OwnerEvent, ResetEvent, SnapshotEvent } from '../../api/schemas.ts'
+import { buildRequest } from '../../api/route-table.ts'
 import { urlOf } from './api.ts'
-import { readLocalStorage, writeLocalStorage } from './browser.ts'
+import { readLocalStorage, writeLocalStorage } from '../browser.ts'
 import type { FeedEvent } from './recent-events.ts'
 
 /**

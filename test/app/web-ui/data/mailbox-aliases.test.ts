@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { mergeAliases } from '../../../src/app/web-ui/mailbox-aliases.ts'
+import { mergeAliases } from '../../../../src/app/web-ui/data/mailbox-aliases.ts'
 
 test.for<[Record<string, [number, number]>, string[]]>([
   [{ '12@default': [1, 2], '12@device': [1, 2] }, ['12@default 12@device']],

@@ -3,7 +3,7 @@
  * a server dies or leaves, the list shows one line for that, and omits the resulting flood of
  * device state changes.
  */
-import type { AlarmEvent, ChangeEvent, MemberEvent } from '../api/schemas.ts'
+import type { AlarmEvent, ChangeEvent, MemberEvent } from '../../api/schemas.ts'
 
 /** Marks the place of the events that the web UI has missed. */
 interface Gap {

@@ -2,10 +2,10 @@
  * Keeps the web UI up to date with the daemon that serves it. State changes arrive as server-sent
  * events, while other data, such as the node's status and the member list, is polled.
  */
-import { createGlobMatcher } from '../../engine/model/name.ts'
-import type { Hint, Member } from '../api/schemas.ts'
+import { createGlobMatcher } from '../../../engine/model/name.ts'
+import type { Hint, Member } from '../../api/schemas.ts'
 import { fetchJson, fetchStreamRefusal, UnauthorizedError } from './api.ts'
-import { logFailure } from './browser.ts'
+import { logFailure } from '../browser.ts'
 import { EventStream } from './event-stream.ts'
 import { addRecentEvent, type FeedEvent } from './recent-events.ts'
 import {

@@ -1,8 +1,8 @@
 /** Finds the servers that are absent: their lamps are grey, and changes reach them only later. */
-import { formatServers } from '../api/inspection/gaps.ts'
-import type { Member, NodeInfo } from '../api/schemas.ts'
-import { findBuiltInChannel } from '../../pbx/states/built-in-channels.ts'
-import { isPhone } from '../../pbx/states/device-name.ts'
+import { formatServers } from '../../api/inspection/gaps.ts'
+import type { Member, NodeInfo } from '../../api/schemas.ts'
+import { findBuiltInChannel } from '../../../pbx/states/built-in-channels.ts'
+import { isPhone } from '../../../pbx/states/device-name.ts'
 import type { RemovedLamps } from './state-store.ts'
 
 /** How long after its phones are withdrawn a server can take to say that its Asterisk is silent. */

@@ -4,8 +4,8 @@
  */
 import type { JSX, RefObject } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
-import { isPhone } from '../../pbx/states/device-name.ts'
-import { formatServers } from '../api/inspection/gaps.ts'
+import { isPhone } from '../../../pbx/states/device-name.ts'
+import { formatServers } from '../../api/inspection/gaps.ts'
 import {
   groupTiles,
   headingHeight,
@@ -18,12 +18,12 @@ import {
   type Tile,
   type TileGroup,
 } from './lamp-rows.ts'
-import type { LiveCluster } from './live-cluster.ts'
-import { StateIcon, IsolatedText } from './marks.tsx'
-import type { SearchFilter } from './search.ts'
+import type { LiveCluster } from '../data/live-cluster.ts'
+import { StateIcon, IsolatedText } from '../marks.tsx'
+import type { SearchFilter } from '../search.ts'
 import { Lamp } from './tiles.tsx'
-import type { ViewSettings } from './view.ts'
-import { stateLabels } from './format.ts'
+import type { ViewSettings } from '../view.ts'
+import { stateLabels } from '../format.ts'
 
 interface LampPanelProps {
   readonly live: LiveCluster

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { EventHistory } from '../../../src/app/api/events/history.ts'
-import { listTurns } from '../../../src/app/web-ui/lamp-history.ts'
-import { startVirtualCluster } from '../../support/virtual-cluster.ts'
+import { EventHistory } from '../../../../src/app/api/events/history.ts'
+import { listTurns } from '../../../../src/app/web-ui/data/lamp-history.ts'
+import { startVirtualCluster } from '../../../support/virtual-cluster.ts'
 
 test("a switch's history lists each turn, but neither repetitions nor restarts", async () => {
   const [cluster, a, b] = await startVirtualCluster(2, { latestDevices: ['Custom:night'] })

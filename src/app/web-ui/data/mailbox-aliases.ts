@@ -1,5 +1,5 @@
 /** FreePBX reports each mailbox twice: as `102@default`, and under the alias `102@device`. */
-import type { MailboxCounts } from '../../pbx/states/mailbox.ts'
+import type { MailboxCounts } from '../../../pbx/states/mailbox.ts'
 
 interface Mailbox {
   readonly key: string

@@ -6,8 +6,8 @@ import {
   type JsonRoute,
   type RequestOf,
   type ResponseOf,
-} from '../api/route-table.ts'
-import type { Problem } from '../api/schemas.ts'
+} from '../../api/route-table.ts'
+import type { Problem } from '../../api/schemas.ts'
 
 /**
  * Base URL of the daemon. It is derived from the current location, so that it works behind a proxy

@@ -2,10 +2,10 @@
  * Lays out the web UI's grid of lamps (one tile per device or person) in groups and rows with known
  * positions, so that only the visible rows need to be rendered.
  */
-import { isPhone } from '../../pbx/states/device-name.ts'
-import { featureOfLamp } from '../../pbx/states/user-features.ts'
-import { groupBy } from './group-by.ts'
-import type { LiveCluster } from './live-cluster.ts'
+import { isPhone } from '../../../pbx/states/device-name.ts'
+import { featureOfLamp } from '../../../pbx/states/user-features.ts'
+import { groupBy } from '../group-by.ts'
+import type { LiveCluster } from '../data/live-cluster.ts'
 import {
   featureLabels,
   hasCall,
@@ -13,11 +13,11 @@ import {
   statusesOf,
   type Note,
   type PersonStatus,
-} from './person-status.ts'
-import { numberOf, technologyPrefixPattern } from './phone-book.ts'
-import { voicemailLabels, type Searchable, type SearchFilter } from './search.ts'
-import type { KeyState } from './state-store.ts'
-import type { ViewSettings } from './view.ts'
+} from '../person-status.ts'
+import { numberOf, technologyPrefixPattern } from '../data/phone-book.ts'
+import { voicemailLabels, type Searchable, type SearchFilter } from '../search.ts'
+import type { KeyState } from '../data/state-store.ts'
+import type { ViewSettings } from '../view.ts'
 
 /**
  * A pseudo-state for devices that have no current state, for example because their server died, and

@@ -1,9 +1,9 @@
 /** Renders one tile of the lamp grid, for a device or for a person. */
 import type { JSX } from 'preact'
-import { formatLampState, stateLabelOf } from './format.ts'
+import { formatLampState, stateLabelOf } from '../format.ts'
 import { shownStateOf, type DeviceTile, type PersonTile, type Tile } from './lamp-rows.ts'
-import { DisplayName, IsolatedText, Notes, stateColourStyle, StateIcon } from './marks.tsx'
-import { numberOf } from './phone-book.ts'
+import { DisplayName, IsolatedText, Notes, stateColourStyle, StateIcon } from '../marks.tsx'
+import { numberOf } from '../data/phone-book.ts'
 
 interface LampProps {
   readonly tile: Tile

@@ -1,5 +1,5 @@
 /** Selects the lines that the history of a lamp lists. */
-import type { History } from '../api/schemas.ts'
+import type { History } from '../../api/schemas.ts'
 
 export interface HistoryLine {
   /** When the server wrote the value. For a report, when this node received it. */

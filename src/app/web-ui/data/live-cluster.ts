@@ -3,7 +3,7 @@
  * states.
  */
 import { useLayoutEffect, useMemo, useState } from 'preact/hooks'
-import type { BuiltInChannelName } from '../../pbx/states/built-in-channels.ts'
+import type { BuiltInChannelName } from '../../../pbx/states/built-in-channels.ts'
 import { DaemonConnection, type ClusterOverview } from './connection.ts'
 import { PhoneBook } from './phone-book.ts'
 import { StateStore } from './state-store.ts'

@@ -3,11 +3,11 @@
  * last known device states of absent servers. The store sends no requests itself: connection.ts fills
  * it.
  */
-import type { BuiltInChannelName } from '../../pbx/states/built-in-channels.ts'
-import type { BuiltInValues } from '../../pbx/states/channels.ts'
-import { isPhone } from '../../pbx/states/device-name.ts'
-import type { DeviceState } from '../../pbx/states/device-state.ts'
-import type { ChangeEvent, OwnerEvent, SnapshotEvent } from '../api/schemas.ts'
+import type { BuiltInChannelName } from '../../../pbx/states/built-in-channels.ts'
+import type { BuiltInValues } from '../../../pbx/states/channels.ts'
+import { isPhone } from '../../../pbx/states/device-name.ts'
+import type { DeviceState } from '../../../pbx/states/device-state.ts'
+import type { ChangeEvent, OwnerEvent, SnapshotEvent } from '../../api/schemas.ts'
 
 /**
  * The cluster state of a key. `by` is the entity ID of the server whose report decides the value.
