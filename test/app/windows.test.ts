@@ -16,7 +16,7 @@ import {
   findConfigFile,
   readDataDirectory,
 } from '../../src/app/daemon/configuration/configuration.ts'
-import { HookRunner } from '../../src/app/daemon/hook-runner.ts'
+import { HookRunner } from '../../src/app/daemon/hooks/hook-runner.ts'
 import { readSecretFile } from '../../src/app/user-io/text-file.ts'
 import { cli } from '../support/cli.ts'
 import { makeTempDirectory } from '../support/machine.ts'

@@ -22,7 +22,7 @@ import { invalidArgument, messageOf } from '../../engine/model/error.ts'
 import type { ConfigProblem } from './configuration/conf-file.ts'
 import type { Configuration } from './configuration/configuration.ts'
 import { bridgeSettingsOf, httpOptionsOf } from './configuration/settings.ts'
-import { hookErrorMessage } from './hook-file.ts'
+import { hookErrorMessage } from './hooks/hook-file.ts'
 import { isSetAsideRequested } from './set-aside.ts'
 
 export async function findStartErrors({

@@ -1,10 +1,10 @@
 import type { Node } from 'lampfield'
 import { describe, expect, test } from 'vitest'
-import { silentLog } from '../../../src/engine/basics/log.ts'
-import { AlarmHook } from '../../../src/app/daemon/alarm-hook.ts'
-import { readConfiguration } from '../../../src/app/daemon/configuration/configuration.ts'
-import { HookRunner } from '../../../src/app/daemon/hook-runner.ts'
-import { startVirtualCluster } from '../../support/virtual-cluster.ts'
+import { silentLog } from '../../../../src/engine/basics/log.ts'
+import { AlarmHook } from '../../../../src/app/daemon/hooks/alarm-hook.ts'
+import { readConfiguration } from '../../../../src/app/daemon/configuration/configuration.ts'
+import { HookRunner } from '../../../../src/app/daemon/hooks/hook-runner.ts'
+import { startVirtualCluster } from '../../../support/virtual-cluster.ts'
 
 /** Starts a hook that calls `onRun` with the kind, phase and server, instead of a program. */
 function startHook(node: Node, onRun: (call: string) => void): void {

@@ -14,12 +14,12 @@ import { createServer, type AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { describe, expect, test, type TestContext } from 'vitest'
-import { createNode } from '../../../src/index.ts'
-import { ScriptedAsterisk } from '../../support/bridge/scripted-asterisk.ts'
-import { bundle } from '../../support/bundle.ts'
-import { freePort, hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
-import { example, read } from '../../support/manual-pages.ts'
-import { cli, startNode, type DaemonProcess } from '../../support/cli.ts'
+import { createNode } from '../../../../src/index.ts'
+import { ScriptedAsterisk } from '../../../support/bridge/scripted-asterisk.ts'
+import { bundle } from '../../../support/bundle.ts'
+import { freePort, hasPrerequisites, makeTempDirectory } from '../../../support/machine.ts'
+import { example, read } from '../../../support/manual-pages.ts'
+import { cli, startNode, type DaemonProcess } from '../../../support/cli.ts'
 
 const directory = makeTempDirectory()
 const recordRunScript =

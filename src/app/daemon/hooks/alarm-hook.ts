@@ -2,10 +2,10 @@
  * Implements the `on_alarm` hook, a user's program that the daemon runs when an alarm is raised or
  * cleared.
  */
-import type { Node } from '../../engine/node/node.ts'
-import type { ConditionEvent } from '../../engine/model/views.ts'
-import { formatCondition, isWarning, type ConditionKind } from '../../engine/model/condition.ts'
-import type { Settings } from './configuration/settings.ts'
+import type { Node } from '../../../engine/node/node.ts'
+import type { ConditionEvent } from '../../../engine/model/views.ts'
+import { formatCondition, isWarning, type ConditionKind } from '../../../engine/model/condition.ts'
+import type { Settings } from '../configuration/settings.ts'
 import type { HookRunner } from './hook-runner.ts'
 
 /**

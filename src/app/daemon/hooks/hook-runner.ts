@@ -6,12 +6,12 @@ import { spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import type { Socket } from 'node:net'
 import { setTimeout } from 'node:timers/promises'
-import { allSettledOrAborted } from '../../engine/basics/abort.ts'
-import { systemClock } from '../../engine/basics/clock.ts'
-import type { Log } from '../../engine/basics/log.ts'
+import { allSettledOrAborted } from '../../../engine/basics/abort.ts'
+import { systemClock } from '../../../engine/basics/clock.ts'
+import type { Log } from '../../../engine/basics/log.ts'
 import { hookErrorMessage } from './hook-file.ts'
-import { accountHomeOf } from './systemd.ts'
-import { isWindows } from '../user-io/platform.ts'
+import { accountHomeOf } from '../systemd.ts'
+import { isWindows } from '../../user-io/platform.ts'
 
 /** Matches the environment variables that a hook process inherits from the daemon. */
 const inheritedEnvPattern = /^(PATH|USER|LANG|LC_.*|TZ)$/

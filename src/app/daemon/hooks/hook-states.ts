@@ -4,9 +4,9 @@
  * with any number of states, and a power cut loses only the last lines.
  */
 import { join } from 'node:path'
-import type { Log } from '../../engine/basics/log.ts'
-import { systemFiles } from '../../pbx/bridge/storage/files.ts'
-import { Journal } from '../../pbx/bridge/storage/journal.ts'
+import type { Log } from '../../../engine/basics/log.ts'
+import { systemFiles } from '../../../pbx/bridge/storage/files.ts'
+import { Journal } from '../../../pbx/bridge/storage/journal.ts'
 
 /** The flags in the journal. Unlike the ID of a key, a flag has no space. */
 const flags = { known: 'known', initialRunsDue: 'initial-runs-due' }

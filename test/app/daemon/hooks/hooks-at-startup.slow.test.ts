@@ -2,12 +2,12 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { pino } from 'pino'
 import { describe, expect, test, vi } from 'vitest'
-import { ApiServer } from '../../../src/app/api/server.ts'
-import { Node } from '../../../src/engine/node/node.ts'
-import { readConfiguration } from '../../../src/app/daemon/configuration/configuration.ts'
-import { HookRunner } from '../../../src/app/daemon/hook-runner.ts'
-import { Service } from '../../../src/app/daemon/service.ts'
-import { makeTempDirectory } from '../../support/machine.ts'
+import { ApiServer } from '../../../../src/app/api/server.ts'
+import { Node } from '../../../../src/engine/node/node.ts'
+import { readConfiguration } from '../../../../src/app/daemon/configuration/configuration.ts'
+import { HookRunner } from '../../../../src/app/daemon/hooks/hook-runner.ts'
+import { Service } from '../../../../src/app/daemon/service.ts'
+import { makeTempDirectory } from '../../../support/machine.ts'
 
 const directory = makeTempDirectory()
 const runsFile = join(directory, 'runs')

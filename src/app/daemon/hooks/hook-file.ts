@@ -4,7 +4,7 @@
  * says that the script itself does not exist.
  */
 import { closeSync, existsSync, openSync, readSync, statSync } from 'node:fs'
-import { isBug } from '../../engine/basics/telemetry.ts'
+import { isBug } from '../../../engine/basics/telemetry.ts'
 
 /** Linux reads at most this many bytes of a script's `#!` line. */
 const maxShebangBytes = 256

@@ -2,12 +2,12 @@
 import { mkdtempSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { ChangeHook } from '../../../src/app/daemon/change-hook.ts'
-import { HookRunner } from '../../../src/app/daemon/hook-runner.ts'
-import { HookStates } from '../../../src/app/daemon/hook-states.ts'
-import { silentLog } from '../../../src/engine/basics/log.ts'
-import { makeTempDirectory } from '../../support/machine.ts'
-import { startVirtualCluster } from '../../support/virtual-cluster.ts'
+import { ChangeHook } from '../../../../src/app/daemon/hooks/change-hook.ts'
+import { HookRunner } from '../../../../src/app/daemon/hooks/hook-runner.ts'
+import { HookStates } from '../../../../src/app/daemon/hooks/hook-states.ts'
+import { silentLog } from '../../../../src/engine/basics/log.ts'
+import { makeTempDirectory } from '../../../support/machine.ts'
+import { startVirtualCluster } from '../../../support/virtual-cluster.ts'
 
 const directories = makeTempDirectory()
 

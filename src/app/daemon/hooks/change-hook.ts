@@ -2,15 +2,15 @@
  * Implements the `on_change` hook, a user's program that runs when a device state or a mailbox
  * changes. This file decides which changes trigger the program, and in what order.
  */
-import { allSettledOrAborted } from '../../engine/basics/abort.ts'
-import type { Log } from '../../engine/basics/log.ts'
-import type { Node } from '../../engine/node/node.ts'
-import { asteriskStateOf } from '../../pbx/bridge/problems.ts'
-import { eventChannelNames } from '../../pbx/states/built-in-channels.ts'
-import { messageOf } from '../../engine/model/error.ts'
-import { createGlobMatcher } from '../../engine/model/name.ts'
-import type { MemberView } from '../../engine/model/views.ts'
-import type { Settings } from './configuration/settings.ts'
+import { allSettledOrAborted } from '../../../engine/basics/abort.ts'
+import type { Log } from '../../../engine/basics/log.ts'
+import type { Node } from '../../../engine/node/node.ts'
+import { asteriskStateOf } from '../../../pbx/bridge/problems.ts'
+import { eventChannelNames } from '../../../pbx/states/built-in-channels.ts'
+import { messageOf } from '../../../engine/model/error.ts'
+import { createGlobMatcher } from '../../../engine/model/name.ts'
+import type { MemberView } from '../../../engine/model/views.ts'
+import type { Settings } from '../configuration/settings.ts'
 import type { HookRunner } from './hook-runner.ts'
 import { HookStates } from './hook-states.ts'
 
