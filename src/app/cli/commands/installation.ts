@@ -10,6 +10,7 @@ import { printWarning } from '../../user-io/terminal.ts'
 import {
   configurationError,
   readConfiguration,
+  readDataDirectory,
   systemConfFile,
 } from '../../daemon/configuration/configuration.ts'
 import { bridgeSettingsOf } from '../../daemon/configuration/settings.ts'
@@ -136,7 +137,7 @@ export const installationCommands: readonly Command[] = [
         formatSystemdUnit(user, config === undefined ? undefined : resolve(config)),
       )
 
-      if (dataDir !== undefined) {
+      if (dataDir !== undefined && !isConfiguredDataDirectory(dataDir, config)) {
         const remedy =
           'set data_dir in the configuration file, and add it to ReadWritePaths= of the unit'
         printWarning(terminal, `the unit does not use --data-dir: ${remedy}`)
@@ -147,3 +148,8 @@ export const installationCommands: readonly Command[] = [
     },
   }),
 ]
+
+/** The file need not exist yet, because a unit can be written first. */
+function isConfiguredDataDirectory(directory: string, config: string = systemConfFile): boolean {
+  return existsSync(config) && readDataDirectory({ config }, {}) === resolve(directory)
+}
