@@ -6,6 +6,8 @@ import { once } from 'node:events'
 import { connect, createServer, type AddressInfo } from 'node:net'
 import { pipeline } from 'node:stream'
 import { describe, expect, test } from 'vitest'
+import { ApiClient } from '../../../src/app/api/client/client.ts'
+import { readOwnMailboxes } from '../../../src/app/setup/asterisk/apply/mailboxes.ts'
 import type { NodeOptions } from '../../../src/index.ts'
 import { cli } from '../../support/cli.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
@@ -82,6 +84,30 @@ describe.concurrent('a node that has not had its first sync', () => {
     expect(await Promise.all(outputs)).toEqual(
       Object.values(expectedOutputs).map((text) => expect.stringContaining(text)),
     )
+  })
+
+  test('does not make tab completion or the undo of the setup wait', async () => {
+    await using old = await start('old', {})
+    using gate = await startGate(old)
+    await using added = await start('new', { peers: [gate.address] })
+    await added.node.set('device_state', 'Custom:night', 'INUSE')
+    await added.node.set('mwi', '100@default', { newMessages: 7, oldMessages: 0 })
+    const complete = async (line: string): Promise<string> =>
+      (await cli(['complete', '--', `lampfield --data-dir ${added.directory} ${line}`])).out
+
+    const [devices, mailboxes, ownMailboxes] = await Promise.all([
+      complete('get Cus'),
+      complete('mwi get 1'),
+      readOwnMailboxes(new ApiClient(added.directory)),
+    ])
+
+    expect(added.node.hasJoined()).toBe(false)
+    expect([devices, mailboxes]).toEqual(['Custom:night\n', '100@default\n'])
+    expect(ownMailboxes).toEqual([{ name: '100@default', entity: added.node.entity }])
+
+    // The node cannot stop before another server has its mailbox.
+    gate.open()
+    await until(() => old.node.get('mwi', '100@default') !== undefined)
   })
 
   test('lists its own lamps once it has given up on a peer that refuses it', async () => {

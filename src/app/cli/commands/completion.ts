@@ -49,11 +49,9 @@ async function listCandidates(
   client: ApiClient,
 ): Promise<readonly string[]> {
   if (usageWord === '<state>') return deviceStates
-  if (usageWord === '<mailbox>') {
-    return (await client.request('listMailboxes')).map(({ name }) => name)
-  }
+  if (usageWord === '<mailbox>') return client.listKnownKeys('mwi')
   if (usageWord === '<device>' || usageWord === '[pattern]') {
-    return (await client.request('listDeviceStates', { query: {} })).map(({ name }) => name)
+    return client.listKnownKeys('device_state')
   }
   return usageWord === undefined || /^[<[]/.test(usageWord) ? [] : [usageWord]
 }

@@ -35,7 +35,7 @@ export interface OwnMailbox {
  */
 export async function readOwnMailboxes(client: ApiClient): Promise<OwnMailbox[]> {
   const ownMailboxes: OwnMailbox[] = []
-  for (const { name } of (await undefinedIfUnavailable(client.request('listMailboxes'))) ?? []) {
+  for (const name of (await undefinedIfUnavailable(client.listKnownKeys('mwi'))) ?? []) {
     const newest = await fetchNewestEntry(client, name)
     if (newest?.status === 'self') ownMailboxes.push({ name, entity: newest.entity })
   }

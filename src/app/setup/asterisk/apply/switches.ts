@@ -5,6 +5,7 @@
  */
 import { dayNightSwitchFormat } from '../../../../pbx/bridge/astdb/keys.ts'
 import { DeviceFilter } from '../../../../pbx/bridge/state/device-context.ts'
+import { isDeviceState } from '../../../../pbx/states/device-state.ts'
 import type { ApiClient } from '../../../api/client/client.ts'
 import type { DeviceState } from '../../../api/schemas.ts'
 import type { NodeConf } from '../inspect/node-conf.ts'
@@ -29,9 +30,16 @@ export async function readSharedSwitches(
   if (bridge?.connected !== true) return []
 
   const filter = new DeviceFilter(nodeConf.settings, nodeConf.isSharedSwitch)
-  const listing = client.request('listDeviceStates', { query: { pattern: 'Custom:*' } })
-  const devices = (await undefinedIfUnavailable(listing)) ?? []
-  return devices.filter(({ name }) => filter.isSharedSwitch(name) && filter.allowsOutbound(name))
+  const names = await undefinedIfUnavailable(client.listKnownKeys('device_state', 'Custom:*'))
+  const switches: DeviceState[] = []
+  for (const name of names ?? []) {
+    if (!filter.isSharedSwitch(name) || !filter.allowsOutbound(name)) continue
+
+    // `getDeviceState` would wait for the first sync if the switch has just been cleared.
+    const { value } = await client.request('explain', { key: name, query: {} })
+    if (isDeviceState(value)) switches.push({ name, state: value })
+  }
+  return switches
 }
 
 /**
