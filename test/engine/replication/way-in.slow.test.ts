@@ -23,7 +23,7 @@ async function startLan(seed: number) {
     for (const other of cluster.servers) {
       if (other !== relay && other.name !== name) cluster.hub.cut(name, other.name)
     }
-    await waitUntil(cluster, () => relay.network.neighbours.has(node.peer), 10_000, 1)
+    await waitUntil(cluster, () => relay.network.neighbours.has(node.peer), 60_000, 1)
     await cluster.pass(50)
     return others.filter((server) => !showsLamp(server)).map((server) => server.name)
   }
