@@ -4,7 +4,7 @@ import type { DeviceState } from '../../pbx/states/device-state.ts'
 import type { KeyState } from './data/state-store.ts'
 
 /**
- * The display label of each device state. The legend above the lamp grid lists the states in this
+ * The display label of each device state. The legend above the lamp grid begins in this
  * order, so those that need attention come first.
  */
 export const stateLabels: Readonly<Record<DeviceState, string>> = {

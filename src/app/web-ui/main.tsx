@@ -15,7 +15,7 @@ import { MailboxesCard } from './cards/mailboxes.tsx'
 import { ServersCard } from './cards/servers.tsx'
 import { SetStateCard } from './cards/set-state.tsx'
 import { ValuesCard } from './cards/values.tsx'
-import { ignoreSecondClick } from './dialogs/dialog.tsx'
+import { ignoreClickThrough } from './dialogs/dialog.tsx'
 import { ExplainDialog } from './dialogs/explain.tsx'
 import { ForgetDialog } from './dialogs/forget.tsx'
 import { PersonDialog } from './dialogs/person.tsx'
@@ -68,7 +68,11 @@ function App(): JSX.Element {
 
   return (
     <NoticesContext.Provider value={notices}>
-      <div class={`page ${connection}`} data-sidebar={view.sidebar}>
+      <div
+        class={`page ${connection}`}
+        data-sidebar={view.sidebar}
+        onClickCapture={ignoreClickThrough}
+      >
         <header id="top">
           <img src="page/icon.svg" alt="" width="30" height="30" />
           <h1>
@@ -94,10 +98,7 @@ function App(): JSX.Element {
           />
           <ThemeButton />
         </header>
-        <main
-          class={view.search.trim() === '' ? undefined : 'searching'}
-          onClickCapture={ignoreSecondClick}
-        >
+        <main class={view.search.trim() === '' ? undefined : 'searching'}>
           <LampPanel
             live={live}
             search={search}
@@ -135,7 +136,7 @@ function App(): JSX.Element {
               onForget={setServerToForget}
             />
             <FeedCard live={live} search={search} />
-            {canWrite && <SetStateCard live={live} onChoose={setExplainedDevice} />}
+            {node && <SetStateCard live={live} onChoose={setExplainedDevice} />}
             <ValuesCard live={live} search={search} onEdited={watchEdit} />
             <MailboxesCard live={live} search={search} />
             <HintsCard live={live} search={search} onChoose={setExplainedDevice} />

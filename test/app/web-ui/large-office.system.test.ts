@@ -170,6 +170,11 @@ describe('the web UI of an office with 150 phones', () => {
 
     const editButtons = page.locator('button', { hasText: /^\s*(Set|Withdraw|Add|Edit|Busy)$/ })
     expect(await editButtons.allInnerTexts()).toEqual([])
+
+    await page.keyboard.press('Escape')
+    await page.getByLabel('Device', { exact: true }).fill('night')
+    await page.keyboard.press('Enter')
+    await page.getByRole('dialog', { name: 'Custom:night' }).waitFor()
   })
 
   fullTest('says that servers agree only if check does', async () => {

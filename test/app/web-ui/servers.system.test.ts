@@ -325,6 +325,21 @@ describe.runIf(hasPrerequisites('chromium'))('the web UI', () => {
     await page.getByRole('dialog', { name: 'No other server is running' }).waitFor()
   })
 
+  test('keeps the buttons of the legend in place, and takes both clicks of a quick pair', async () => {
+    await using pbx1 = await NodeWithApi.start('pbx1')
+    await pbx1.node.set('device_state', 'PJSIP/100', 'NOT_INUSE')
+    const page = await openPage(pbx1.loginUrl)
+    const idle = page.locator('.legend').getByRole('button', { name: 'Not in use' })
+    const position = await idle.boundingBox()
+
+    await pbx1.node.set('device_state', 'PJSIP/100', 'RINGING')
+    await page.locator('.legend').getByRole('button', { name: 'Ringing' }).waitFor()
+    expect((await idle.boundingBox())?.x).toBe(position?.x)
+
+    await idle.dblclick({ delay: 100 })
+    expect(await idle.getAttribute('aria-pressed')).toBe('false')
+  })
+
   test('opens a cleared switch, and keeps its buttons in place while it is turned', async () => {
     await using pbx1 = await NodeWithApi.start('pbx1', [], {}, { latestDevices: ['Custom:night'] })
     await pbx1.node.set('device_state', 'Custom:night', 'INUSE')

@@ -1,6 +1,6 @@
 /**
  * The web UI's "Set a state" card, a form that sets or removes the state of any `Custom:` device (a
- * virtual device in Asterisk).
+ * virtual device in Asterisk). A read-only user can only open the device there.
  */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
@@ -59,7 +59,7 @@ export function SetStateCard({ live, onChoose }: SetStateCardProps): JSX.Element
 
   return (
     <section class="card">
-      <h2>Set a state</h2>
+      <h2>{live.canWrite ? 'Set a state' : 'Open a lamp'}</h2>
       <form id="set" onSubmit={submit}>
         <label class="prefixed">
           <span aria-hidden="true">Custom:</span>
@@ -73,20 +73,22 @@ export function SetStateCard({ live, onChoose }: SetStateCardProps): JSX.Element
             onInput={({ currentTarget }) => setName(currentTarget.value)}
           />
         </label>
-        <select
-          aria-label="State"
-          value={state}
-          onChange={({ currentTarget }) => setState(currentTarget.value as DeviceState)}
-        >
-          {Object.entries(stateLabels).map(([value, label]) => (
-            <option key={value} value={value}>
-              {label}
-            </option>
-          ))}
-        </select>
-        <button class="main">Set</button>
+        {live.canWrite && (
+          <select
+            aria-label="State"
+            value={state}
+            onChange={({ currentTarget }) => setState(currentTarget.value as DeviceState)}
+          >
+            {Object.entries(stateLabels).map(([value, label]) => (
+              <option key={value} value={value}>
+                {label}
+              </option>
+            ))}
+          </select>
+        )}
+        {live.canWrite && <button class="main">Set</button>}
         <button id="open">Details</button>
-        <button id="unset">{withdrawLabelOf(isShared)}</button>
+        {live.canWrite && <button id="unset">{withdrawLabelOf(isShared)}</button>}
       </form>
     </section>
   )

@@ -64,7 +64,15 @@ export function Dialog({
   )
 }
 
-export const ignoreSecondClick = (event: MouseEvent): unknown => event.detail > 1 && ignore(event)
+const ignoreSecondClick = (event: MouseEvent): unknown => event.detail > 1 && ignore(event)
+
+let wasFirstClickInDialog = false
+
+/** Handles all clicks of the page, and ignores the rest of a double click that began in a dialog. */
+export function ignoreClickThrough(event: MouseEvent): void {
+  if (event.detail <= 1) wasFirstClickInDialog = (event.target as Element).matches('dialog *')
+  else if (wasFirstClickInDialog) ignore(event)
+}
 
 const isPress = ({ key, target }: KeyboardEvent): boolean =>
   key === 'Enter' || (key === ' ' && target instanceof HTMLButtonElement)

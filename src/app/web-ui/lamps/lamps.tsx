@@ -150,22 +150,29 @@ interface LegendProps {
 
 /** Shows how many lamps are in each state. Clicking a state filters the grid to that state. */
 function Legend({ counts, selectedState, onChoose }: LegendProps): JSX.Element {
+  // A button stays once its state has occurred, and a new one goes last, so that none moves away.
+  const [labels] = useState(() => new Map<string, string>())
+  for (const [state, label] of [
+    ...Object.entries(stateLabels),
+    [lastKnownState, 'Last known'] as const,
+  ]) {
+    if ((counts.get(state) ?? 0) > 0 || state === selectedState) labels.set(state, label)
+  }
+
   return (
     <div class="bar legend" role="group" aria-label="Show only one state">
-      {[...Object.entries(stateLabels), [lastKnownState, 'Last known'] as const]
-        .filter(([state]) => (counts.get(state) ?? 0) > 0 || state === selectedState)
-        .map(([state, label]) => (
-          <button
-            type="button"
-            class="pill"
-            key={state}
-            aria-pressed={state === selectedState}
-            onClick={() => onChoose(state === selectedState ? '' : state)}
-          >
-            {state !== lastKnownState && <StateIcon state={state} />} {label}{' '}
-            <b>{(counts.get(state) ?? 0).toLocaleString()}</b>
-          </button>
-        ))}
+      {Array.from(labels, ([state, label]) => (
+        <button
+          type="button"
+          class="pill"
+          key={state}
+          aria-pressed={state === selectedState}
+          onClick={() => onChoose(state === selectedState ? '' : state)}
+        >
+          {state !== lastKnownState && <StateIcon state={state} />} {label}{' '}
+          <b>{(counts.get(state) ?? 0).toLocaleString()}</b>
+        </button>
+      ))}
     </div>
   )
 }
