@@ -203,8 +203,6 @@ const table = {
     summary: 'The cluster state of a device',
     key: keys.device,
     response: (s) => s.DeviceState,
-    timeoutMs: clusterTimeoutMs,
-    awaitsJoin: true,
   },
   setDeviceState: {
     method: 'PUT',
@@ -235,8 +233,6 @@ const table = {
     summary: 'The message counts of a mailbox',
     key: keys.mailbox,
     response: (s) => s.Mailbox,
-    timeoutMs: clusterTimeoutMs,
-    awaitsJoin: true,
   },
   setMailbox: {
     method: 'PUT',

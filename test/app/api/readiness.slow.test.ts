@@ -54,7 +54,7 @@ describe.concurrent('a node that has not had its first sync', () => {
     return { address, open, [Symbol.dispose]: () => void proxy.close() }
   }
 
-  test('lets commands wait for the states of the others, but not for its own', async () => {
+  test('lets listings wait for the states of the others, but answers for a single key', async () => {
     await using old = await start('old', {})
     await old.node.set('device_state', 'Custom:door', 'INUSE')
     await old.node.set('mwi', '100@default', { newMessages: 7, oldMessages: 0 })
@@ -70,14 +70,13 @@ describe.concurrent('a node that has not had its first sync', () => {
       'list device_state': 'INUSE',
       devices: 'INUSE',
       'devices --server old': 'INUSE',
-      'get Custom:door': 'INUSE',
       hints: 'InUse',
       mailboxes: '100@default',
-      'mwi get 100': '7 new',
     }
     const outputs = Object.keys(expectedOutputs).map(outputOf)
     await outputOf('set Custom:own BUSY')
     expect(await outputOf('get Custom:own')).toBe('BUSY\n')
+    expect(await outputOf('get Custom:door')).toBe('INVALID\n')
     expect(added.node.hasJoined()).toBe(false)
     gate.open()
 

@@ -22,12 +22,8 @@ export function deviceStateHandlers({ node }: RouteDependencies) {
       return matches.map(({ key, value }) => ({ name: key, state: value }))
     },
 
-    async getDeviceState({ params }, reply) {
-      const resolveName = (): string => resolveKey(node, 'device_state', params['*'])
-      const isKnown = (): boolean => node.get('device_state', resolveName()) !== undefined
-      await untilLampsReadable(node, createClientSignal(reply), isKnown)
-
-      const name = resolveName()
+    getDeviceState({ params }) {
+      const name = resolveKey(node, 'device_state', params['*'])
       // As in Asterisk, a device that has no state is reported as INVALID.
       return { name, state: node.get('device_state', name) ?? 'INVALID' }
     },

@@ -23,11 +23,8 @@ export function mailboxHandlers({ node }: RouteDependencies) {
       return node.list('mwi').map(({ key, value }) => toMailboxResponse(key, value))
     },
 
-    async getMailbox({ params }, reply) {
+    getMailbox({ params }) {
       const name = parseMailbox(params['*'])
-      const isKnown = (): boolean => node.get('mwi', name) !== undefined
-      await untilLampsReadable(node, createClientSignal(reply), isKnown)
-
       const counts = node.get('mwi', name)
       if (counts !== undefined) return toMailboxResponse(name, counts)
       throw notFoundError(`no server reports the mailbox ${name}`)

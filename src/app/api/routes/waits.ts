@@ -38,14 +38,10 @@ export function untilReadable(node: Node, clientSignal: AbortSignal): Promise<vo
 
 /**
  * Like `untilReadable`, for device states and mailboxes. A node that has given up on its cluster
- * still serves its lamps, so their states can be read too. `isKnown` ends the wait for a single key.
+ * still serves its lamps, so their states can be read too.
  */
-export async function untilLampsReadable(
-  node: Node,
-  clientSignal: AbortSignal,
-  isKnown: () => boolean = () => false,
-): Promise<void> {
-  await waitFor(node, clientSignal, () => isKnown() || node.internals.readiness.isReadable)
+export async function untilLampsReadable(node: Node, clientSignal: AbortSignal): Promise<void> {
+  await waitFor(node, clientSignal, () => node.internals.readiness.isReadable)
 }
 
 async function waitForValues(

@@ -35,7 +35,7 @@ export async function readSharedSwitches(
   for (const name of names ?? []) {
     if (!filter.isSharedSwitch(name) || !filter.allowsOutbound(name)) continue
 
-    // `getDeviceState` would wait for the first sync if the switch has just been cleared.
+    // A switch that has just been cleared has no value.
     const { value } = await client.request('explain', { key: name, query: {} })
     if (isDeviceState(value)) switches.push({ name, state: value })
   }
