@@ -12,8 +12,7 @@ const showsLamp = ({ node }: VirtualServer): boolean =>
 
 /**
  * Starts a LAN, and then a newcomer that has a lamp and one neighbour. The test decides when the
- * newcomer makes each further connection. Its regular heartbeats are too rare to occur in a test, and
- * what it gossips on its first connection is lost.
+ * newcomer makes each further connection. Its regular heartbeats are too rare to occur in a test.
  */
 async function startNewcomer(memberCount: number) {
   const cluster = new FaithfulCluster({ seed: 1 })
@@ -27,13 +26,12 @@ async function startNewcomer(memberCount: number) {
   }
 
   const [newcomer] = await addServers(cluster, 1, { heartbeatMs: 30_000 })
-  const publish = vi.spyOn(newcomer.network, 'publish').mockReturnValue()
   reachOnly(1)
   await newcomer.node.set('device_state', 'PJSIP/101', 'INUSE')
   await waitUntil(cluster, () => showsLamp(others[0]!), 5000, 10)
   await cluster.pass(100)
 
-  publish.mockReset()
+  const publish = vi.spyOn(newcomer.network, 'publish')
   let neighbourCount = 1
   return {
     cluster,

@@ -1,8 +1,8 @@
-/** Tests how the states of a node spread while it has only its first connection on a LAN. */
+/** Tests how the states of a returning node spread while it has only its first connection on a LAN. */
 import type { VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { sizeAtLevel } from '../../support/level.ts'
-import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
+import { FaithfulCluster } from '../../support/virtual-cluster.ts'
 import { waitUntil, waitUntilAllAlive } from '../../support/virtual-wait.ts'
 
 const options = { channels: ['device_state', 'shared_db'] } as const
@@ -23,11 +23,11 @@ async function startLan(seed: number) {
     for (const other of cluster.servers) {
       if (other !== relay && other.name !== name) cluster.hub.cut(name, other.name)
     }
-    await waitUntil(cluster, () => relay.network.neighbours.has(node.peer), 60_000, 1)
+    await waitUntil(cluster, () => relay.network.neighbours.has(node.peer), 10_000, 1)
     await cluster.pass(50)
     return others.filter((server) => !showsLamp(server)).map((server) => server.name)
   }
-  return { cluster, first, relay, others, connectToRelay }
+  return { cluster, first, others, connectToRelay }
 }
 
 describe.for([1, 2])('within 50 ms of its first connection (seed %i)', (seed) => {
@@ -48,15 +48,6 @@ describe.for([1, 2])('within 50 ms of its first connection (seed %i)', (seed) =>
     await cluster.pass(8000)
 
     expect(await connectToRelay(first)).toEqual([])
-  })
-
-  test('a new node that has discovered its neighbour shows its lamp on all servers', async () => {
-    const { cluster, relay, connectToRelay } = await startLan(seed)
-    const [newcomer] = await addServers(cluster, 1, options)
-    cluster.hub.firewall(relay.name, newcomer.name)
-    await newcomer.node.set('device_state', 'PJSIP/101', 'INUSE')
-
-    expect(await connectToRelay(newcomer)).toEqual([])
   })
 })
 

@@ -1,8 +1,8 @@
 /**
- * Spreads the states of a node that starts or returns, as soon as it has one connection on its LAN:
- * its _way in_. The first sync there shows which of the node's updates the neighbour has missed. The
- * other members lack the same ones, so the node gossips them again, and the neighbour forwards them.
- * The others would otherwise wait for the next heartbeat, or for their own handshake.
+ * Spreads the states of a node that returns from an outage, as soon as it has one connection on its
+ * LAN: its _way in_. The first sync there shows which of the node's updates the neighbour has missed.
+ * The other members lack the same ones, so the node gossips them again, and the neighbour forwards
+ * them. The others would otherwise wait for the next heartbeat, or for their own handshake.
  */
 import type { SyncResponse } from '../../feed/messages.ts'
 import type { Member } from '../../membership/member.ts'
@@ -29,18 +29,18 @@ export function repeatMissedUpdates(
 ): void {
   // On a WAN link, the neighbour's own sync would carry the same updates a second time.
   const isOnLan = contact.wasDiscovered || health.timing?.isNear === true
-  // Nodes that start together sync with one new neighbour after another, which spreads all feeds.
-  if (!isOnLan || header.stage !== 'joined') return
+  if (!isOnLan) return
 
-  // A member that this node has lost has lost this node too. A brief interruption loses nobody.
-  const { feed } = memberlist.self
-  const hasLostMembers = header.feeds.some(
-    ({ peer, isActive }) =>
-      isActive && peer !== feed.peer && memberlist.find(peer)?.status !== 'alive',
-  )
+  // A member that this node has lost has lost this node too. A brief interruption loses nobody, and
+  // neither has a node that has only just started.
+  const hasLostMembers = header.feeds.some(({ peer, isActive }) => {
+    const status = memberlist.find(peer)?.status
+    return isActive && (status === 'suspect' || status === 'dead')
+  })
   if (!hasLostMembers) return
 
   // Only a sync sends the newer version of an overwritten value first, so leave such updates to it.
+  const { feed } = memberlist.self
   const hasOldValues = header.groups.some(({ channel }) =>
     lastingExchange.hasSupersededEntries({ feed, since }, channel),
   )
