@@ -31,8 +31,8 @@ export function repeatMissedUpdates(
   const isOnLan = contact.wasDiscovered || health.timing?.isNear === true
   if (!isOnLan) return
 
-  // A member that this node has lost has lost this node too. A brief interruption loses nobody, and
-  // neither has a node that has only just started.
+  // If this node suspects a live member or considers it dead, that member has missed this node too.
+  // A brief interruption or a start leaves no such member, so the node then repeats nothing.
   const hasLostMembers = header.feeds.some(({ peer, isActive }) => {
     const status = memberlist.find(peer)?.status
     return isActive && (status === 'suspect' || status === 'dead')
