@@ -82,7 +82,8 @@ beforeAll(async () => {
   httpPort = await freePort()
   writeFileSync(conf, confText(httpPort, await freePort(), silentAsterisk.address().port))
   running = cli(['start', '--config', conf])
-  const answers = until(async () => (await lampfield('get Custom:x')).code === 0)
+  // A listing succeeds once the node is up, and has ended its first sync.
+  const answers = until(async () => (await lampfield('devices')).code === 0)
   expect(await Promise.race([running, answers])).toBe(undefined)
 })
 afterAll(async () => {

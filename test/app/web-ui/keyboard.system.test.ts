@@ -48,11 +48,11 @@ describe.runIf(hasPrerequisites('chromium'))('the keyboard in the web UI', () =>
     await page.getByRole('dialog').getByText('PJSIP/100').waitFor({ timeout: 10_000 })
   })
 
-  test('stays in place when a filter, "Show more" or a deleted value disappears', async () => {
+  test('stays in place when a filter becomes empty, or "Show more" or a deleted value disappears', async () => {
     const page = await openPage(pbx1.loginUrl)
     await page.getByRole('button', { name: 'Ringing 1' }).focus()
     await pbx1.node.set('device_state', 'PJSIP/200', 'NOT_INUSE')
-    await waitForFocus(page, '.legend')
+    await waitForFocus(page, '.legend button:has-text("Ringing 0")')
 
     await page.locator('#values').getByRole('button', { name: 'Show more' }).press('Enter')
     await waitForFocus(page, '#values li:nth-child(50)')
