@@ -96,11 +96,19 @@ export const Message = codec(message)
 export type Message = ValueOf<typeof message>
 export type SignedHead = Omit<Message, 'first' | 'updates'>
 
-/**
- * A message published through gossip. `view` is a digest of the list of members that the message's
- * author considers live.
- */
-export const GossipMessage = codec(struct({ ...messageFields, view: uint }))
+/** One element of a version vector: a node has the first `length` updates of `peer`'s feed. */
+const versionVectorEntry = struct({ peer: text, length: uint })
+
+/** A message published through gossip. */
+export const GossipMessage = codec(
+  struct({
+    ...messageFields,
+    /** A digest of the list of members that the message's author considers live. */
+    view: uint,
+    /** Only in a goodbye: the updates whose lasting values the author has in its store. */
+    saved: trailing(list(versionVectorEntry)),
+  }),
+)
 export type GossipMessage = ValueOf<typeof GossipMessage>
 
 /**
@@ -109,9 +117,6 @@ export type GossipMessage = ValueOf<typeof GossipMessage>
  */
 export const PassedOn = codec(struct({ ...messageFields, ageMs: trailing(uint) }))
 export type PassedOn = ValueOf<typeof PassedOn>
-
-/** One element of a version vector: a node has the first `length` updates of `peer`'s feed. */
-const versionVectorEntry = struct({ peer: text, length: uint })
 
 /**
  * Requests all updates that are newer than the requester's version vector. The response is a stream

@@ -79,7 +79,15 @@ describe('the wire format', () => {
   test.for<[string, Codec, fc.Arbitrary<unknown>]>([
     ['a head', Head, fc.record(head)],
     ['a message', Message, fc.record(message)],
-    ['a gossip message', GossipMessage, fc.record({ ...message, view: uint })],
+    [
+      'a gossip message',
+      GossipMessage,
+      fc.record({
+        ...message,
+        view: uint,
+        saved: optional(list(fc.record({ peer: text, length: uint }))),
+      }),
+    ],
     ['a relayed message', PassedOn, fc.record({ ...message, ageMs: optional(uint) })],
     ['a sync request', SyncRequest, syncRequest],
     ['a sync response', SyncResponse, syncResponse],

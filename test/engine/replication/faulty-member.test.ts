@@ -26,7 +26,9 @@ describe('a gossip message', () => {
     const head = { ...new OwnFeed(author).commit(), length: 1, hash }
     const signature = author.sign(Head.encode(head))
 
-    faulty.network.publish(GossipMessage.encode({ ...head, signature, updates: [update], view: 0 }))
+    faulty.network.publish(
+      GossipMessage.encode({ ...head, signature, updates: [update], view: 0, saved: undefined }),
+    )
     await cluster.pass(1000)
     expect(healthy.node.stats()['dropped_undecodable']).toBe(1)
   })
@@ -35,7 +37,9 @@ describe('a gossip message', () => {
     const [cluster, healthy, faulty] = await startVirtualCluster(2, nodeOptions)
     const message = new OwnFeed(createIdentity()).commit()
 
-    faulty.network.publish(GossipMessage.encode({ ...message, peer: 'no key', view: 0 }))
+    faulty.network.publish(
+      GossipMessage.encode({ ...message, peer: 'no key', view: 0, saved: undefined }),
+    )
     await cluster.pass(1000)
     expect(healthy.node.stats()['dropped_signature']).toBe(1)
   })
