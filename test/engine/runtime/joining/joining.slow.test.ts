@@ -263,6 +263,7 @@ describe('all servers start at once', () => {
   test.for([
     ['start-new lan idle peer-frozen', 6000],
     ['restart-all lan idle peer-frozen', 6000],
+    ['start-new mesh-80ms idle complete', 4000],
     ['restart-all mesh-80ms idle complete', 4500],
     ...atFullLevel(['start-new mesh-300ms busy complete', 25_000]),
   ] as const)('in the case "%s" they are ready within %i ms', async ([name, limitMs]) => {
