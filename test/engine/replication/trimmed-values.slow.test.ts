@@ -146,6 +146,18 @@ describe('a feed is not trimmed', () => {
     expect(server.node.stats()['own_entries']).toBe(valueCount)
   })
 
+  test('until a server that was shut down has returned', async () => {
+    const [cluster, server, , absent] = await startVirtualCluster(3, options)
+    await cluster.pass(3000)
+    await absent.stop()
+    writeValues(server)
+    await cluster.pass(10 * trimMs)
+    expect(server.node.stats()['own_entries']).toBe(valueCount)
+
+    await absent.start()
+    await cluster.waitFor(() => server.node.stats()['own_entries'] === 0, 2 * trimMs)
+  })
+
   test('for the channel of an application', async () => {
     const value = (candidate: unknown): candidate is string => typeof candidate === 'string'
     const notes = defineChannel({ name: 'notes', value, lasting: true })
