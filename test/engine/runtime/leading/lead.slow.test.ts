@@ -535,6 +535,24 @@ describe('a leader that is alone at its site', () => {
 
     expect(events).toEqual(['server1 starts', 'server1 aborts', 'server2 starts'])
   })
+
+  test('outlasts a stall that its long heartbeat interval allows for', async () => {
+    const cluster = new FaithfulCluster({ seed: 1 })
+    cluster.hub.line(['server1'], { roundTripMs: 40 })
+    const options = { channels: [jobs], peers: ['server1'], heartbeatMs: 15_000 }
+    const servers = await cluster.add(2, options)
+    await cluster.pass(60_000)
+    const events: string[] = []
+    leadForEver(servers[0], 2, events)
+    await cluster.pass(30_000)
+
+    cluster.hub.pause('server2')
+    await cluster.pass(14_000)
+    cluster.hub.resume('server2')
+    await cluster.pass(30_000)
+
+    expect(events).toEqual(['server1 starts'])
+  })
 })
 
 describe('a one-off task', () => {
