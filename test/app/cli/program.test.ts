@@ -164,6 +164,14 @@ describe('the command line', () => {
     expect(await cli([...args])).toMatchObject({ code: 0, err: expect.stringContaining(warning) })
   })
 
+  test('prints a unit although data_dir is invalid', async () => {
+    const config = join(directory, 'empty-data-dir.conf')
+    writeFileSync(config, '[general]\ndata_dir =\n')
+
+    const result = await cli(['systemd', '--config', config, '--data-dir', '/srv/lampfield'])
+    expect(result).toMatchObject({ code: 0, out: expect.stringContaining('[Service]') })
+  })
+
   test('reports a --node that is unreachable', async () => {
     expect(await cli(['--node', '127.0.0.1:1', 'members'])).toEqual({
       code: 1,

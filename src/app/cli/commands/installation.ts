@@ -13,6 +13,7 @@ import {
   readDataDirectory,
   systemConfFile,
 } from '../../daemon/configuration/configuration.ts'
+import { defaultDataDirectory } from '../../daemon/configuration/data-directory.ts'
 import { bridgeSettingsOf } from '../../daemon/configuration/settings.ts'
 import { formatSystemdUnit, unitAccessWarning } from '../../daemon/systemd.ts'
 import { invalidArgument } from '../../../engine/model/error.ts'
@@ -151,5 +152,13 @@ export const installationCommands: readonly Command[] = [
 
 /** The file need not exist yet, because a unit can be written first. */
 function isConfiguredDataDirectory(directory: string, config: string = systemConfFile): boolean {
-  return existsSync(config) && readDataDirectory({ config }, {}) === resolve(directory)
+  try {
+    const configured = existsSync(config)
+      ? readDataDirectory({ config }, {})
+      : defaultDataDirectory()
+    return configured === resolve(directory)
+  } catch {
+    // The unit does not depend on the file's contents, so it is printed despite their errors.
+    return false
+  }
 }
