@@ -344,6 +344,19 @@ describe.runIf(hasPrerequisites('chromium'))('editing in the web UI', () => {
     expect(await page.locator('#explain').count()).toBe(0)
   })
 
+  test('opens no lamp with the second click on the backdrop', async () => {
+    await pbx1.node.set('device_state', 'Custom:behind', 'INUSE')
+    const page = await openPage(pbx1.loginUrl)
+    const lamp = (await page.locator('[data-device]').first().boundingBox())!
+    await page.getByRole('button', { name: 'Add a value' }).click()
+    await page.getByRole('dialog').waitFor()
+
+    await page.mouse.dblclick(lamp.x + 5, lamp.y + 20, { delay: 100 })
+    await page.getByRole('button', { name: 'Add a value' }).click({ timeout: 10_000 })
+    await page.getByRole('dialog', { name: 'Add a value' }).waitFor()
+    expect(await page.locator('#explain').count()).toBe(0)
+  })
+
   test('applies a second click on a switch after the first one', async () => {
     await pbx1.node.set('device_state', 'Custom:gate', 'NOT_INUSE')
     const page = await openPage(pbx1.loginUrl)

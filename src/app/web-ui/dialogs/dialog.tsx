@@ -70,7 +70,8 @@ let wasFirstClickInDialog = false
 
 /** Handles all clicks of the page, and ignores the rest of a double click that began in a dialog. */
 export function ignoreClickThrough(event: MouseEvent): void {
-  if (event.detail <= 1) wasFirstClickInDialog = (event.target as Element).matches('dialog *')
+  if (event.detail <= 1)
+    wasFirstClickInDialog = (event.target as Element).matches('dialog, dialog *')
   else if (wasFirstClickInDialog) ignore(event)
 }
 
