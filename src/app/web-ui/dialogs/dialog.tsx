@@ -66,12 +66,13 @@ export function Dialog({
 
 const ignoreSecondClick = (event: MouseEvent): unknown => event.detail > 1 && ignore(event)
 
+const isInDialog = (element: Element): boolean => element.closest('dialog') !== null
+
 let wasFirstClickInDialog = false
 
 /** Handles all clicks of the page, and ignores the rest of a double click that began in a dialog. */
 export function ignoreClickThrough(event: MouseEvent): void {
-  if (event.detail <= 1)
-    wasFirstClickInDialog = (event.target as Element).matches('dialog, dialog *')
+  if (event.detail <= 1) wasFirstClickInDialog = isInDialog(event.target as Element)
   else if (wasFirstClickInDialog) ignore(event)
 }
 
