@@ -96,8 +96,9 @@ export const Message = codec(message)
 export type Message = ValueOf<typeof message>
 export type SignedHead = Omit<Message, 'first' | 'updates'>
 
-/** One element of a version vector: a node has the first `length` updates of `peer`'s feed. */
-const versionVectorEntry = struct({ peer: text, length: uint })
+/** The root checksum of a channel's Merkle tree of lasting values. */
+const rootChecksum = struct({ channel: text, sum: uint })
+export type RootChecksum = ValueOf<typeof rootChecksum>
 
 /** A message published through gossip. */
 export const GossipMessage = codec(
@@ -105,8 +106,8 @@ export const GossipMessage = codec(
     ...messageFields,
     /** A digest of the list of members that the message's author considers live. */
     view: uint,
-    /** Only in a goodbye: the updates whose lasting values the author has in its store. */
-    saved: trailing(list(versionVectorEntry)),
+    /** Only in a goodbye: the channels whose lasting values the author persists. */
+    saved: trailing(list(rootChecksum)),
   }),
 )
 export type GossipMessage = ValueOf<typeof GossipMessage>
@@ -117,6 +118,9 @@ export type GossipMessage = ValueOf<typeof GossipMessage>
  */
 export const PassedOn = codec(struct({ ...messageFields, ageMs: trailing(uint) }))
 export type PassedOn = ValueOf<typeof PassedOn>
+
+/** One element of a version vector: a node has the first `length` updates of `peer`'s feed. */
+const versionVectorEntry = struct({ peer: text, length: uint })
 
 /**
  * Requests all updates that are newer than the requester's version vector. The response is a stream
@@ -143,7 +147,7 @@ export const SyncRequest = codec(
      * If a root differs from the responder's, a second request adds `buckets`: the bucket checksums
      * of the groups that differ.
      */
-    sums: list(struct({ channel: text, sum: uint })),
+    sums: list(rootChecksum),
     buckets: list(
       struct({
         channel: text,

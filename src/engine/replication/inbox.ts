@@ -26,11 +26,6 @@ export class Inbox {
 
   constructor(private readonly runner: Pick<EventSink<never>, 'run'>) {}
 
-  /** Whether a message from the member is being applied. */
-  isBusy(member: Member): boolean {
-    return this.#queues.has(member)
-  }
-
   /** Whether more messages from the member are queued behind the one that is being applied. */
   hasMore(member: Member): boolean {
     return (this.#queues.get(member)?.pending.length ?? 0) > 0

@@ -17,7 +17,6 @@
 import type { EventSink, Work } from '../basics/event-queue.ts'
 import { Head, type Message } from '../feed/messages.ts'
 import type { HeartbeatSource, FailureDetector } from '../membership/liveness/failure-detector.ts'
-import { isLive } from '../membership/liveness/health.ts'
 import type { OtherMember } from '../membership/member.ts'
 import type { Memberlist } from '../membership/memberlist.ts'
 import type { Network } from '../network/network.ts'
@@ -51,14 +50,6 @@ export class Receiver {
   /** Resolves when all messages received so far have been applied. */
   whenApplied(): Promise<unknown> {
     return this.#inbox.whenIdle()
-  }
-
-  /** Returns the length of each live member's feed, unless a message is only partly applied to it. */
-  appliedLengths(): { peer: string; length: number }[] {
-    return this.deps.memberlist
-      .others()
-      .filter((member) => isLive(member) && !this.#inbox.isBusy(member))
-      .map(({ peer, feed }) => ({ peer, length: feed.length }))
   }
 
   /**

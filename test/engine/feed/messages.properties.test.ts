@@ -85,7 +85,7 @@ describe('the wire format', () => {
       fc.record({
         ...message,
         view: uint,
-        saved: optional(list(fc.record({ peer: text, length: uint }))),
+        saved: optional(list(fc.record({ channel: text, sum: uint }))),
       }),
     ],
     ['a relayed message', PassedOn, fc.record({ ...message, ageMs: optional(uint) })],
