@@ -536,6 +536,25 @@ describe('a leader that is alone at its site', () => {
     expect(events).toEqual(['server1 starts', 'server1 aborts', 'server2 starts'])
   })
 
+  test('steps down first, although its successor has a shorter heartbeat interval', async () => {
+    const cluster = new FaithfulCluster({ seed: 1 })
+    cluster.hub.line(['server1'], { roundTripMs: 40 })
+    for (const heartbeatMs of [15_000, 1000, 15_000]) {
+      await cluster.add(1, { channels: [jobs], peers: ['server1', 'server2'], heartbeatMs })
+    }
+    await cluster.pass(60_000)
+    const events: string[] = []
+    for (const server of cluster.servers) {
+      leadForEver(server, 3, events)
+      await cluster.pass(20_000)
+    }
+
+    cluster.hub.partition(['server1'])
+    await cluster.pass(90_000)
+
+    expect(events).toEqual(['server1 starts', 'server1 aborts', 'server2 starts'])
+  })
+
   test('outlasts a stall that its long heartbeat interval allows for', async () => {
     const cluster = new FaithfulCluster({ seed: 1 })
     cluster.hub.line(['server1'], { roundTripMs: 40 })
