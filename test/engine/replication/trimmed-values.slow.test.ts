@@ -101,6 +101,16 @@ describe('a trimmed value', () => {
     expect(server.node.list(db)).toHaveLength(valueCount)
   })
 
+  test('does not wait for a server that was reinstalled under its name', async () => {
+    const [cluster, server, former] = await startVirtualCluster(2, options)
+    await cluster.pass(3000)
+    await former.stop()
+    await addServers(cluster, 1, { ...options, name: former.name })
+    writeValues(server)
+
+    await cluster.waitFor(() => server.node.stats()['own_entries'] === 0, 2 * trimMs)
+  })
+
   test('does not hold up the lamps of a branch that reboots', async () => {
     const { cluster, office, branch } = await startSites()
     writeValues(office)

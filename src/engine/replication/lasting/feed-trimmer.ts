@@ -14,7 +14,7 @@ const minGain = 64 * 1024
 
 export interface FeedTrimmerDependencies {
   readonly memberlist: Memberlist
-  readonly knownServers: Pick<KnownServers, 'missingServers' | 'departedServers'>
+  readonly knownServers: Pick<KnownServers, 'hasAbsentServer'>
   readonly replica: Pick<Replica, 'trimOwnFeed'>
   readonly gossip: Pick<Gossip, 'isPublishing' | 'publishSince'>
   readonly acks: Pick<Acknowledgements, 'hasAcknowledgedAll' | 'onTrim'>
@@ -29,8 +29,7 @@ export function trimFeedIfDue(deps: FeedTrimmerDependencies): void {
   // A server that has missed some values needs the feed, because a Merkle diff would also send all
   // other values in their buckets. A node that is alone may not have met that server yet.
   const members = memberlist.others().filter(({ status }) => status !== 'left')
-  const absentServers = [...knownServers.missingServers(), ...knownServers.departedServers()]
-  if (members.length === 0 || absentServers.length > 0) return
+  if (members.length === 0 || knownServers.hasAbsentServer) return
   if (!members.every((member) => acks.hasAcknowledgedAll(member))) return
 
   const { length } = feed
