@@ -564,6 +564,11 @@ describe('a leader that is alone at its site', () => {
     const events: string[] = []
     leadForEver(servers[0], 2, events)
     await cluster.pass(30_000)
+    // A job with the default interval cannot take over once it has left.
+    const [job] = await cluster.add(1, { peers: ['server1'], storage: undefined })
+    await cluster.pass(5000)
+    await job.stop()
+    await cluster.pass(20_000)
 
     cluster.hub.pause('server2')
     await cluster.pass(14_000)
