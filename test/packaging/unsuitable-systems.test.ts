@@ -127,6 +127,10 @@ describe.runIf(process.platform === 'linux' && process.arch === 'x64')('an old C
 })
 
 describe('lampfield systemd', () => {
+  const ownName = spawnSync('id', ['-un'], { encoding: 'utf8' })
+  /** An existing account that does not own the files that these tests create. */
+  const otherUser = ownName.stdout.trim() === 'nobody' ? 'daemon' : 'nobody'
+
   /** Makes the CLI believe that it was started from a new installation, and returns its files. */
   function install(t: TestContext) {
     // Avoid TMPDIR, which on macOS is private and behind a symbolic link.
@@ -144,7 +148,7 @@ describe('lampfield systemd', () => {
     return { home, node, script }
   }
 
-  test.for(['nobody', 'not-created-yet'])(
+  test.for([otherUser, 'not-created-yet'])(
     'warns that the user %s cannot reach a Node.js in a private home directory',
     async (user, t) => {
       const { home, node } = install(t)
@@ -164,16 +168,15 @@ describe('lampfield systemd', () => {
     const { script } = install(t)
     chmodSync(script, 0o700)
 
-    expect((await cli(['systemd', '--user', 'nobody'])).err).toContain(`no access to ${script}`)
+    expect((await cli(['systemd', '--user', otherUser])).err).toContain(`no access to ${script}`)
   })
 
   test('does not warn if the user has access', async (t) => {
     install(t)
-    expect((await cli(['systemd', '--user', 'nobody'])).err).toBe('')
+    expect((await cli(['systemd', '--user', otherUser])).err).toBe('')
   })
 
   // In a container, a user ID often has no account, and so no name that a unit could use.
-  const ownName = spawnSync('id', ['-un'], { encoding: 'utf8' })
   test.runIf(ownName.status === 0)('does not warn the owner of a private directory', async (t) => {
     const { home } = install(t)
     chmodSync(home, 0o700)
